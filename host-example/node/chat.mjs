@@ -31,6 +31,7 @@ const terminal = createInterface({
   terminal: process.stdout.isTTY,
   prompt: coloured ? "› " : "",
 });
+const lines = terminal[Symbol.asyncIterator](); // now, or what comes before we read is lost, the end too
 let typing = true; // a prompt after the end would open stdin again
 terminal.once("close", () => (typing = false));
 const sidecar = Sidecar.spawn(options.command ? { command: options.command } : {});
@@ -50,6 +51,7 @@ async function main() {
     ephemeral: true,
     config: {
       ...(options.local && {
+        dht: { bootstrap_nodes: [] },
         enable_dns: false,
         enable_pkarr: false,
         net: { bind_v4: "127.0.0.1:0", bind_v6: null },
@@ -95,8 +97,8 @@ function show(event) {
 
 /** Send what is typed until /quit or the end of input. @param {string} topic_id */
 async function read(topic_id) {
-  terminal.prompt();
-  for await (const line of terminal) {
+  if (typing) terminal.prompt();
+  for await (const line of lines) {
     const text = line.trim();
     try {
       if (text === "/quit") break;

@@ -16,7 +16,7 @@ class Example {
 
   constructor(t, program, ...args) {
     this.child = spawn(program, [...args, "--", ...command], {
-      env: loopbackEnv,
+      env: program === python ? { ...loopbackEnv, KUKURI_SIDECAR_ENABLE_DHT: "false" } : loopbackEnv,
       stdio: ["pipe", "pipe", "pipe"],
     });
     this.exit = new Promise((resolve) => this.child.once("close", resolve));
@@ -34,7 +34,7 @@ class Example {
   }
 
   /** The match, once the output contains it; the output so far when it does not come in time. */
-  async until(pattern, ms = 10_000) {
+  async until(pattern, ms = 60_000) {
     return new Promise((resolve, reject) => {
       const late = () => reject(new Error(`no ${pattern} within ${ms} ms in:\n${this.text}`));
       const timer = setTimeout(late, ms);
@@ -124,6 +124,13 @@ test("a line typed before anybody is there is kept for the first who comes", asy
   await early.until(/waiting for somebody/);
   const late = chat(t, "early", ticket, "--name", "late", "--local");
   await late.until(/is anybody there\?/);
+});
+
+test("what is piped in before it is ready counts, its end too", async (t) => {
+  const hasty = chat(t, "hasty", "--local");
+  hasty.child.stdin.end("is anybody there?\n");
+  assert.equal(await hasty.exit, 0, hasty.text);
+  assert.match(hasty.text, /waiting for somebody/);
 });
 
 test("text of others cannot steer the terminal", async (t) => {

@@ -63,9 +63,11 @@ async fn hear(feed: &Feed, wanted: &str) -> (Position, Value) {
     timeout(PATIENCE, search).await.expect("in time")
 }
 
-#[cfg(unix)]
 fn kill(pid: u32) {
-    assert!(std::process::Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap().success());
+    let pid = pid.to_string();
+    let (program, arguments) =
+        if cfg!(windows) { ("taskkill", vec!["/F", "/PID", &pid]) } else { ("kill", vec!["-9", &pid]) };
+    assert!(std::process::Command::new(program).args(arguments).status().unwrap().success());
 }
 
 #[test]
@@ -82,7 +84,6 @@ fn calls_are_answered_and_refused() {
 }
 
 #[test]
-#[cfg(unix)]
 fn a_killed_sidecar_is_replaced_and_its_feeds_go_on() {
     let app = ephemeral();
     block_on(async {

@@ -169,14 +169,22 @@ test("close is quick with a healthy sidecar and may be called twice", async () =
   assert.ok(Date.now() - begin < 1000);
 });
 
+const WINDOWS = process.platform === "win32";
+
+test("close ends a sidecar that ignores everything", async () => {
+  const sidecar = Sidecar.spawn({ command: [process.execPath, fake, "--stubborn"] });
+  await sidecar.call("echo");
+  assert.deepEqual(await sidecar.close(), { code: null, signal: WINDOWS ? "SIGTERM" : "SIGKILL" });
+});
+
 test(
-  "close ends a sidecar that ignores everything, and what it started",
-  { skip: process.platform === "win32" },
+  "close ends what a stubborn sidecar started",
+  { skip: WINDOWS && "Windows has no process groups that could be killed" },
   async () => {
     const sidecar = Sidecar.spawn({ command: [process.execPath, fake, "--stubborn"] });
     const grandchild = await sidecar.call("child");
     assert.ok(alive(grandchild));
-    assert.deepEqual(await sidecar.close(), { code: null, signal: "SIGKILL" });
+    await sidecar.close();
     assert.match(sidecar.stderrTail, /SIGTERM\? never heard of it/);
     assert.ok(await gone(grandchild));
   },

@@ -1,25 +1,35 @@
 import assert from "node:assert/strict";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { delimiter, join } from "node:path";
 import { test } from "node:test";
 
 import { findSidecar } from "../find.mjs";
 
 const name = process.platform === "win32" ? "kukuri-sidecar.exe" : "kukuri-sidecar";
-const program = (t) => {
+const FROZEN = "\x7fELF…MEI\x0c\x0b\x0a\x0b\x0e…";
+const program = (t, content = FROZEN) => {
   const folder = mkdtempSync(join(tmpdir(), "kukuri-find-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const path = join(folder, name);
-  writeFileSync(path, "#!/bin/sh\n");
+  writeFileSync(path, content);
   chmodSync(path, 0o755);
   return { folder, path };
 };
 
-test("the option wins over the environment", (t) => {
-  const [a, b] = [program(t), program(t)];
+test("the option wins over the environment, which may name a script", (t) => {
+  const [a, b, c] = [program(t), program(t, "#!/bin/sh\n"), program(t)];
   assert.equal(findSidecar(a.path, { KUKURI_SIDECAR_BIN: b.path }), a.path);
-  assert.equal(findSidecar(undefined, { KUKURI_SIDECAR_BIN: b.path, PATH: a.folder }), b.path);
+  assert.equal(findSidecar(undefined, { KUKURI_SIDECAR_BIN: b.path, PATH: c.folder }), b.path);
+});
+
+test("of PATH only the frozen program counts, not the commands of npm and pip before it", (t) => {
+  const shims = ["#!/usr/bin/env node\n", "MZ…#!python.exe\r\nPK\x05\x06", ""].map((text) => program(t, text).folder);
+  const real = program(t);
+  for (const variable of ["PATH", "Path"]) {
+    assert.equal(findSidecar(undefined, { [variable]: [...shims, real.folder].join(delimiter) }), real.path);
+  }
+  assert.throws(() => findSidecar(undefined, { PATH: shims.join(delimiter) }), /PATH: no .* the program itself/);
 });
 
 test("a named program that is missing is an error, not a reason to search on", (t) => {

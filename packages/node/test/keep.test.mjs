@@ -1,9 +1,12 @@
 /** A sidecar that dies is replaced, and its host hardly notices. With the real one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 
 import { RpcError, Sidecar, SidecarExit } from "../client.mjs";
 import { command, env, initialize } from "../testing/real_sidecar.mjs";
+
+const killed = process.platform === "win32" ? "code 1" : "SIGKILL";
 
 const next = async (events, type) => {
   for await (const event of { [Symbol.asyncIterator]: () => ({ next: () => events.next() }) })
@@ -29,23 +32,21 @@ test("after a death calls wait for the next process and subscriptions go on", as
     assert.equal(again.topic_id, first.topic_id);
     assert.equal((await sidecar.call("topic.list")).topics.length, 1);
     assert.notEqual(sidecar.pid, pid);
-    assert.deepEqual(deaths.at(-1), ["kukuri-sidecar ended with SIGKILL", pauseMs]);
+    assert.deepEqual(deaths.at(-1), [`kukuri-sidecar ended with ${killed}`, pauseMs]);
   }
   assert.equal(deaths.length, 2);
 });
 
 test("a call in flight at the death is not repeated: its outcome is unknown", async (t) => {
-  const sidecar = Sidecar.keep((next) => next.call("initialize", initialize), { command, env, firstPauseMs: 10 });
+  const fake = fileURLToPath(new URL("../testing/fake_sidecar.mjs", import.meta.url));
+  const options = { command: [process.execPath, fake], firstPauseMs: 10 };
+  const sidecar = Sidecar.keep((next) => next.call("echo"), options);
   t.after(() => sidecar.close());
   await sidecar.start();
-  process.kill(sidecar.pid, "SIGSTOP");
-  const call = sidecar.call("ping");
+  const call = sidecar.call("never");
   setImmediate(() => process.kill(sidecar.pid, "SIGKILL"));
-  const again = call.catch((error) => {
-    assert.ok(error instanceof SidecarExit);
-    return sidecar.call("ping");
-  });
-  assert.ok((await again).uptime_ms >= 0);
+  await assert.rejects(call, SidecarExit);
+  assert.deepEqual(await sidecar.call("echo", { n: 1 }), { n: 1 });
 });
 
 test("a first start that fails is told, and nothing is left", async () => {

@@ -15,7 +15,9 @@ export const loopbackEnv = {
   ...env,
   KUKURI_SIDECAR_NET__BIND_V4: "127.0.0.1:0",
   KUKURI_SIDECAR_NET__BIND_V6: "null",
+  KUKURI_SIDECAR_ENABLE_DNS: "false",
   KUKURI_SIDECAR_ENABLE_LOCAL: "false",
+  KUKURI_SIDECAR_ENABLE_PKARR: "false",
 };
 
 export const python =
@@ -31,6 +33,7 @@ export const initialize = {
   client: { name: "node-test" },
   ephemeral: true,
   config: {
+    dht: { bootstrap_nodes: [] },
     enable_dns: false,
     enable_local: false,
     enable_pkarr: false,
