@@ -7,17 +7,22 @@ BINARY := dist/kukuri-sidecar/kukuri-sidecar
 ONE_FILE := .cache/one-file/dist/kukuri-sidecar
 # No columns in tracebacks: 0.8 MB.
 FREEZE = PYTHONHASHSEED=1 PYTHONNODEBUGRANGES=1 $(PY) -m PyInstaller --noconfirm --log-level ERROR build/kukuri-sidecar.spec
-SOURCES := $(shell find sidecar -name '*.py') build/kukuri-sidecar.spec build/dataclass_codes.py build/sbom.py pyproject.toml requirements.lock
+SOURCES := $(shell find sidecar -name '*.py') build/kukuri-sidecar.spec build/sbom.py pyproject.toml requirements.lock
 CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kukuri-sidecar/cargo-target
 APP := $(CARGO_TARGET_DIR)/release/kanoko
 APP_SOURCES := $(shell git ls-files host-example/Cargo.lock 'host-example/tauri*' ':!*.md' ':!host-example/tauri/pictures')
 export PYTHONPATH := sidecar
+export PYTHONDONTWRITEBYTECODE := # where it is set, as in many containers, each of a thousand starts would compile all
 
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.*\#\#.*/\1/p' Makefile)
 .DEFAULT_GOAL := help
 
-help: ## list the commands
-	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*##/\t/' | expand -t 17
+help: ## list the commands that most people need
+	@grep -E '^[a-z-]+:.*##\*' Makefile | sed 's/:.*##\*/\t/' | expand -t 17
+	@echo "make help-all lists the others: benchmarks, real peers, other systems, pictures."
+
+help-all: ## list all commands
+	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*##\*\?/\t/' | expand -t 17
 
 setup: $(VENV)/.ready ## make .venv from the lock file (every other command does it by itself)
 
@@ -28,7 +33,7 @@ $(VENV)/.ready: requirements.lock
 	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes --prefer-binary --use-pep517 -r requirements.lock
 	@touch $@
 
-demo: $(BINARY) ## three sidecars on this machine meet by a topic's name and talk, live
+demo: $(BINARY) ##* three sidecars on this machine meet by a topic's name and talk, live
 	@build/need.sh node
 	@KUKURI_SIDECAR_BIN=$(or $(KUKURI_SIDECAR_BIN),$(CURDIR)/$(BINARY)) node host-example/node/demo.mjs
 
@@ -36,7 +41,7 @@ chat: $(BINARY) ## TOPIC=name [TICKET=...] [DHT=host:port]: talk in a topic from
 	@build/need.sh node
 	@KUKURI_SIDECAR_BIN=$(or $(KUKURI_SIDECAR_BIN),$(CURDIR)/$(BINARY)) node host-example/node/chat.mjs "$(TOPIC)" $(TICKET) $(addprefix --dht=,$(DHT))
 
-app: $(APP) ## Kanoko, the example app: topics, people and what the network does, in a window
+app: $(APP) ##* Kanoko, the example app: topics, people and what the network does, in a window
 	@$(APP)
 
 app-test: $(APP) ## the plugin with the real sidecar, and the app driven headless: meet, talk, reload, be killed
@@ -63,24 +68,30 @@ host-example/tauri/node_modules/.package-lock.json: host-example/tauri/package-l
 	cd host-example/tauri && npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
-test: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready ## all tests that need no Rust
+test: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready ##* all tests that need no Rust
 	@build/need.sh node
 	$(PY) -m pytest -m "not interop and not slow" $(ARGS)
 	node --test packages/node/test/ host-example/node/test/
 
-check: setup ## format, lint, types, import rules, schema drift
+quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
+	$(PY) -m pytest -q -n auto --dist worksteal -m "not interop and not slow and not e2e" \
+		$(addprefix --ignore=tests/,adversary app bench e2e interop packages sim terminal) $(ARGS)
+
+check: setup ##* format, lint, types, import rules, schema drift, dead links
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/ruff check .
-	$(VENV)/bin/mypy
+	@# Each system has a cache of its own: one for all would be thrown away at every run.
+	printf '%s\n' linux win32 darwin | xargs -P 3 -I SYSTEM $(VENV)/bin/mypy --platform SYSTEM --cache-dir .mypy_cache/SYSTEM
 	$(VENV)/bin/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
+	$(PY) build/check_docs.py
 
 interop: setup $(BINARY) ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -m interop $(ARGS)
 
-binary: $(BINARY) ## the frozen one-dir build
+binary: $(BINARY) ##* the frozen one-dir build
 
 $(BINARY): $(VENV)/.ready $(SOURCES)
 	@echo "freezing $@ ..."
@@ -93,9 +104,12 @@ $(ONE_FILE): $(BINARY)
 	@$(FREEZE) --workpath .cache/one-file --distpath $(@D) -- --one-file
 	@touch $@
 
-packages: $(BINARY) $(ONE_FILE) ## what app developers install: npm packages, wheel, archive, one-file program, SHA256SUMS
-	@$(PY) build/packages.py dist/kukuri-sidecar dist/packages --archive --one-file $(ONE_FILE)
+packages: $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ##* [PLATFORMS="linux-64 win-64"]: what app developers install: npm packages, wheels, archives, one-file program, SHA256SUMS
+	@$(PY) build/packages.py dist/packages $(or $(PLATFORMS:%=dist/%/kukuri-sidecar),dist/kukuri-sidecar --one-file $(ONE_FILE)) --archive
 	@cat dist/packages/SHA256SUMS
+
+dist/%/start: $(VENV)/.ready $(SOURCES)
+	build/freeze_for.sh $*
 
 reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 	@rm -rf .cache/again
@@ -105,7 +119,7 @@ reproduce: $(BINARY) ## freeze again from nothing: is every byte the same?
 schema: setup ## write rpc-schema/ from the code
 	$(PY) -m kukuri_sidecar schema
 
-format: setup ## let ruff format and mend
+format: setup ##* let ruff format and mend
 	$(VENV)/bin/ruff format .
 	$(VENV)/bin/ruff check --fix .
 
@@ -115,8 +129,8 @@ bench-rpc: $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit 
 bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
 	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
 
-bench: $(BINARY) ## [ARGS=--quick]: throughput, CPU and latency beside the Rust endpoint in the same run
-	$(PY) tests/bench/compare.py $(ARGS)
+bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## [NAME=rpc]: a benchmark below; without NAME throughput, CPU and latency beside the Rust endpoint
+	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
 
 bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, and nothing much worse than accepted?
 	@build/need.sh node
@@ -211,3 +225,16 @@ sim-dht: setup ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core at sca
 
 clean: ## remove what was built here
 	rm -rf $(VENV) .cache dist
+
+portable: PLATFORMS := linux-64 linux-aarch64 win-64
+portable: setup ## [PLATFORMS=win-64]: the program for old Linux, arm64 and Windows, in dist/PLATFORM, tried by qemu and Wine (needs conda)
+	@$(MAKE) --silent $(sort dist/linux-64/start $(PLATFORMS:%=dist/%/start))
+	PLATFORMS="$(PLATFORMS)" $(PY) -m pytest -m slow tests/e2e/test_portable.py $(ARGS)
+
+windows: setup dist/win-64/start .cache/debian/.ready ## [ARGS=tests/e2e/test_topics.py]: the end-to-end tests on the Windows program, by Wine; then its clients (needs conda and cargo)
+	@build/need.sh wine cargo
+	@tests/peers/build_rust_peers.sh >/dev/null
+	@rm -rf .cache/wine # a registry for each network namespace of the last run
+	PATIENCE=4 KUKURI_SIDECAR_BIN=$(CURDIR)/tests/windows/kukuri-sidecar PYTHONPATH=sidecar:tests \
+		$(PY) -m pytest -p windows.known -m "not slow" $(or $(ARGS),tests/e2e tests/interop/test_rust_gossip.py)
+	$(if $(ARGS),,tests/windows/hosts.sh)

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Bundle the example app as .deb packages, once for each way to bring the sidecar: as a folder in its resources, and as
-# one file beside its program. `make app` has built the app, `make packages` the one file.
+# Build .deb packages of the example app, one for each way to bundle the sidecar: as a folder in the app's resources,
+# and as a single file beside the app's program. Needs the app from `make app` and the single file from `make packages`.
 set -eu
 cd "$(dirname "$0")/../host-example/tauri"
 out=../../dist/app

@@ -1,8 +1,8 @@
 #!/bin/sh
-# audit.sh: known holes in everything that we use, by pip-audit, npm audit and cargo audit. Needs the internet.
-# Whoever cannot be asked is named at the end, and the exit code is 1 as for a hole: silence is not "clean".
-# ADVISORIES=FOLDER, a checkout of rustsec/advisory-db, spares cargo audit the download. Its warnings fail nothing:
-# crates that nobody looks after any more, below the Rust peers that only tests run.
+# audit.sh: check all dependencies for known vulnerabilities: pip-audit, npm audit, cargo audit. Needs the internet.
+# A tool that cannot reach its database is listed at the end, and the exit code is 1 as for a vulnerability.
+# ADVISORIES=FOLDER, a checkout of rustsec/advisory-db, saves cargo audit the download. Its warnings cause no failure:
+# they are about unmaintained crates below the Rust peers, which only tests run.
 set -u
 cd "$(dirname "$0")/.."
 tools=$PWD/.cache/audit

@@ -1,6 +1,6 @@
 #!/bin/sh
-# fastest_python.sh: print the fastest python3 of PATH that will do. The frozen program takes it along.
-# One that was built without optimisation, as pyenv does unless told, needs half as much time again for everything.
+# fastest_python.sh: print the fastest suitable python3 in PATH. The frozen program contains it.
+# A Python built without optimisation, pyenv's default, takes 50 % longer for everything.
 set -u
 race='
 import sys, time, venv, ensurepip
@@ -13,7 +13,7 @@ best='' least=0
 IFS=:
 for folder in $PATH; do
   time=$("$folder/python3" -c "$race" 2>/dev/null) || continue
-  # Nobody is displaced for a tenth, which may be chance.
+  # A difference below 10 % may be chance, so the earlier one in PATH stays.
   [ "$time" -gt 0 ] && { [ -z "$best" ] || [ "$time" -lt $((least * 9 / 10)) ]; } && best=$folder/python3 least=$time
 done
 echo "${best:-python3}"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# need.sh TOOL...: say clearly which tool is missing or too old, and how to get it. Prints nothing when all is well.
-# Tools: python node cargo webkit
+# need.sh TOOL...: report tools that are missing or too old, and how to install them. Prints nothing when all are found.
+# Tools: python node cargo webkit conda qemu wine
 set -u
 missing=0
 say() { printf 'missing: %s\n  get it: %s\n' "$1" "$2" >&2; missing=1; }
@@ -11,12 +11,13 @@ webkit_packages="libwebkit2gtk-4.1-dev librsvg2-dev pkg-config webkit2gtk-driver
 webkit_ok() {
   { pkg-config --exists webkit2gtk-4.1 librsvg-2.0 && command -v WebKitWebDriver && command -v Xvfb; } >/dev/null 2>&1
 }
-# Where nobody has to be asked for a password, as in a container, they come by themselves.
-webkit_install() {
+wine_packages="wine wine64 gcc-mingw-w64-x86-64-win32"
+wine_ok() { { command -v wineboot && command -v x86_64-w64-mingw32-gcc; } >/dev/null; }
+# As root, for example in a container, install them without asking.
+install() {
   [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 1
-  echo "installing $webkit_packages ..."
-  # shellcheck disable=SC2086
-  { apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends $webkit_packages; } >/dev/null
+  echo "installing $* ..."
+  { apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "$@"; } >/dev/null
 }
 
 for tool in "$@"; do
@@ -30,8 +31,19 @@ for tool in "$@"; do
     cargo)
       cargo --version >/dev/null 2>&1 || say "cargo (Rust 1.91 or newer), for the real iroh peers" "https://rustup.rs" ;;
     webkit)
-      webkit_ok || webkit_install && webkit_ok || say "WebKitGTK 4.1 to build with, its WebDriver, Xvfb" \
+      # shellcheck disable=SC2086
+      webkit_ok || install $webkit_packages && webkit_ok || say "WebKitGTK 4.1 to build with, its WebDriver, Xvfb" \
         "Debian, Ubuntu: sudo apt-get install $webkit_packages; others: https://tauri.app/start/prerequisites" ;;
+    conda)
+      { command -v micromamba || command -v mamba || command -v conda; } >/dev/null || say "micromamba, mamba or conda, for a Python that runs on old systems" \
+        "https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" ;;
+    qemu)
+      command -v qemu-aarch64-static >/dev/null || say "qemu-aarch64-static, to run programs for arm64" \
+        "Debian, Ubuntu: sudo apt-get install qemu-user-static" ;;
+    wine)
+      # shellcheck disable=SC2086
+      wine_ok || install $wine_packages && wine_ok || say "Wine and MinGW, to run programs for Windows" \
+        "Debian, Ubuntu: sudo apt-get install $wine_packages" ;;
     *) say "$tool" "?" ;;
   esac
 done

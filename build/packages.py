@@ -1,11 +1,11 @@
-"""Make what app developers install out of the frozen program: `make packages`.
+"""Make what app developers install out of frozen programs: `make packages`.
 
-    python build/packages.py dist/kukuri-sidecar dist/packages [--archive] [--one-file PROGRAM]
+    python build/packages.py dist/packages dist/kukuri-sidecar... [--archive] [--one-file PROGRAM]
 
-Writes the npm package with its platform package, the one for pages in Tauri, the wheel, with ``--archive`` a
-tar.xz, with ``--one-file`` a copy named for Tauri's externalBin, and SHA256SUMS. Equal input gives equal
-bytes: no time, user or order of the build gets in. The packages of the other platforms come from the same
-command there.
+Writes the npm package and the one for pages in Tauri; for each program a platform package for npm, a wheel
+and with ``--archive`` a tar.xz or zip; with ``--one-file`` a copy named for Tauri's externalBin; at last
+SHA256SUMS. Equal input gives equal bytes: no time, user or order of the build gets in. The program itself
+tells its platform: any system can pack what another one froze.
 """
 
 import argparse
@@ -14,15 +14,15 @@ import gzip
 import hashlib
 import io
 import json
-import platform
 import re
 import shutil
+import struct
 import sys
 import tarfile
 import tomllib
 import zipfile
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
@@ -40,61 +40,100 @@ class Target:
     triple: str
     npm_os: str
     npm_cpu: str
-    wheel: str  # {} is the oldest glibc that has every symbol we ask for
+    wheel: str  # {} is the oldest system that it runs on: a glibc, a macOS
 
 
-TARGETS = {
-    ("Linux", "x86_64"): Target("x86_64-unknown-linux-gnu", "linux", "x64", "manylinux_{}_x86_64"),
-    ("Linux", "aarch64"): Target("aarch64-unknown-linux-gnu", "linux", "arm64", "manylinux_{}_aarch64"),
-    ("Darwin", "x86_64"): Target("x86_64-apple-darwin", "darwin", "x64", "macosx_11_0_x86_64"),
-    ("Darwin", "arm64"): Target("aarch64-apple-darwin", "darwin", "arm64", "macosx_11_0_arm64"),
-    ("Windows", "AMD64"): Target("x86_64-pc-windows-msvc", "win32", "x64", "win_amd64"),
+TARGETS = {  # by the format of its programs and the number that this has for the processor
+    ("ELF", 62): Target("x86_64-unknown-linux-gnu", "linux", "x64", "manylinux_{}_x86_64"),
+    ("ELF", 183): Target("aarch64-unknown-linux-gnu", "linux", "arm64", "manylinux_{}_aarch64"),
+    ("Mach-O", 0x0100_0007): Target("x86_64-apple-darwin", "darwin", "x64", "macosx_{}_x86_64"),
+    ("Mach-O", 0x0100_000C): Target("aarch64-apple-darwin", "darwin", "arm64", "macosx_{}_arm64"),
+    ("PE", 0x8664): Target("x86_64-pc-windows-msvc", "win32", "x64", "win_amd64"),
 }
+MACH_O = b"\xcf\xfa\xed\xfe"
+LC_VERSION_MIN_MACOSX, LC_BUILD_VERSION = 0x24, 0x32
 
 
 @dataclass(frozen=True)
 class Entry:
-    """A file of a package."""
+    """A file of a package, or a symbolic link."""
 
     name: str
     data: bytes
     mode: int = PLAIN
+    link: str = ""
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    parser.add_argument("program", type=Path, help="folder of the frozen build")
     parser.add_argument("out", type=Path)
+    parser.add_argument("programs", type=Path, nargs="+", help="folders of frozen builds")
     parser.add_argument("--archive", action="store_true")
     parser.add_argument("--one-file", type=Path)
     arguments = parser.parse_args()
-    version, target, out = VERSION, TARGETS[platform.system(), platform.machine()], arguments.out
-    program = list(read(arguments.program))
+    version, out = VERSION, arguments.out
+    one_file = target_of(arguments.one_file.read_bytes()) if arguments.one_file else None
+    if one_file and one_file.npm_os == "win32":
+        parser.error("--one-file: on Windows it outlives whoever kills it")
     shutil.rmtree(out, ignore_errors=True)
     out.mkdir(parents=True)
 
     write_tar(out / f"kukuri-sidecar-{version}.tgz", npm_sources(NODE, node_client(version)))
     write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))
-    name = f"kukuri-sidecar-{target.npm_os}-{target.npm_cpu}"
-    write_tar(out / f"{name}-{version}.tgz", node_program(name, version, target, program))
-    write_wheel(out, version, target, program)
-    if arguments.archive:
-        folder = f"kukuri-sidecar-{version}-{target.triple}"
-        write_tar(out / f"{folder}.tar.xz", [Entry(f"{folder}/{e.name}", e.data, e.mode) for e in program])
-    if arguments.one_file:
-        shutil.copy(arguments.one_file, out / f"kukuri-sidecar-{target.triple}{arguments.one_file.suffix}")
+    for folder in arguments.programs:
+        write_program(out, version, list(read(folder)), arguments.archive)
+    if one_file:
+        shutil.copy(arguments.one_file, out / f"kukuri-sidecar-{one_file.triple}")
     sums = [
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(out.iterdir())
     ]
     (out / "SHA256SUMS").write_text("".join(sums))
 
 
+def write_program(out: Path, version: str, program: list[Entry], archive: bool) -> None:
+    target = target_of(next(entry.data for entry in program if entry.name == executable(program)))
+    name = f"kukuri-sidecar-{target.npm_os}-{target.npm_cpu}"
+    write_tar(out / f"{name}-{version}.tgz", node_program(name, version, target, without_links(program)))
+    write_wheel(out, version, target, without_links(program))
+    if archive:
+        folder = f"kukuri-sidecar-{version}-{target.triple}"
+        entries = [replace(entry, name=f"{folder}/{entry.name}") for entry in program]
+        if target.npm_os == "win32":  # Windows 10 itself unpacks no xz
+            write_zip(out / f"{folder}.zip", entries)
+        else:
+            write_tar(out / f"{folder}.tar.xz", entries)
+
+
 def read(folder: Path) -> Iterator[Entry]:
-    """Every file below; links become files, as neither npm nor pip keeps them."""
+    """Every file and symbolic link below. A link to a file has its data too."""
     for path in sorted(folder.rglob("*")):
+        name, link = (
+            path.relative_to(folder).as_posix(),
+            path.readlink().as_posix() if path.is_symlink() else "",
+        )
         if path.is_file():
-            mode = EXECUTABLE if path.stat().st_mode & 0o100 else PLAIN
-            yield Entry(path.relative_to(folder).as_posix(), path.read_bytes(), mode)
+            yield Entry(name, path.read_bytes(), EXECUTABLE if path.stat().st_mode & 0o100 else PLAIN, link)
+        elif link:
+            yield Entry(name, b"", PLAIN, link)
+
+
+def without_links(program: list[Entry]) -> list[Entry]:
+    """Put files in the place of links, which neither npm nor pip keeps.
+
+    The folder of a macOS framework stays out: the program takes its library by a link beside that.
+    """
+    files = [entry for entry in program if entry.data or not entry.link]
+    return [replace(entry, link="") for entry in files if ".framework/" not in entry.name]
+
+
+def target_of(program: bytes) -> Target:
+    """Tell where it runs by its format, and that one's number for the processor."""
+    if program.startswith(b"\x7fELF"):
+        return TARGETS["ELF", *struct.unpack_from("<H", program, 18)]
+    if program.startswith(MACH_O):
+        return TARGETS["Mach-O", *struct.unpack_from("<I", program, 4)]
+    (header,) = struct.unpack_from("<I", program, 0x3C)
+    return TARGETS["PE", *struct.unpack_from("<H", program, header + 4)]
 
 
 # --- npm -----------------------------------------------------------------------------------------------
@@ -142,7 +181,8 @@ def executable(program: list[Entry]) -> str:
 
 def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -> None:
     """Write the client with the program inside, and a command that runs it (PEP 427)."""
-    tag = f"py3-none-{target.wheel.format(oldest_glibc(program))}"
+    oldest = oldest_macos if target.npm_os == "darwin" else oldest_glibc
+    tag = f"py3-none-{target.wheel.format(oldest(program))}"
     about = f"kukuri_sidecar-{version}.dist-info"
     sources = [entry for entry in read(PYTHON) if entry.name.endswith((".py", ".pyi", "py.typed"))]
     metadata = (
@@ -164,13 +204,7 @@ def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -
     ]
     record = "".join(f"{entry.name},sha256={digest(entry.data)},{len(entry.data)}\n" for entry in entries)
     entries.append(Entry(f"{about}/RECORD", f"{record}{about}/RECORD,,\n".encode()))
-    with zipfile.ZipFile(out / f"kukuri_sidecar-{version}-{tag}.whl", "w", zipfile.ZIP_DEFLATED) as wheel:
-        for entry in entries:
-            info = zipfile.ZipInfo(entry.name)  # its time is 1980
-            info.create_system = 3  # Unix, which has modes
-            info.external_attr = (0o100000 | entry.mode) << 16
-            info.compress_type = zipfile.ZIP_DEFLATED
-            wheel.writestr(info, entry.data)
+    write_zip(out / f"kukuri_sidecar-{version}-{tag}.whl", entries)
 
 
 def digest(data: bytes) -> str:
@@ -186,7 +220,35 @@ def oldest_glibc(program: list[Entry]) -> str:
     return "{}_{}".format(*max(found))
 
 
+def oldest_macos(program: list[Entry]) -> str:
+    """The newest macOS that any file asks for, "10_13". From 11 on pip knows whole ones: 11.3 is "12_0"."""
+    files = [entry.data for entry in program if entry.data.startswith(MACH_O)]
+    major, minor = divmod(max(asked for data in files for asked in asked_macos(data)), 256)
+    return f"{major}_{minor}" if major < 11 else f"{major + (minor > 0)}_0"
+
+
+def asked_macos(data: bytes) -> Iterator[int]:
+    """Major * 256 + minor version, from the load commands of a Mach-O file (mach-o/loader.h)."""
+    (count,), at = struct.unpack_from("<I", data, 16), 32
+    for _ in range(count):
+        command, size = struct.unpack_from("<2I", data, at)
+        if command in (LC_VERSION_MIN_MACOSX, LC_BUILD_VERSION):
+            (version,) = struct.unpack_from("<I", data, at + (8 if command == LC_VERSION_MIN_MACOSX else 12))
+            yield version >> 8
+        at += size
+
+
 # --- archives ------------------------------------------------------------------------------------------
+
+
+def write_zip(path: Path, entries: list[Entry]) -> None:
+    with zipfile.ZipFile(path, "w") as archive:
+        for entry in entries:
+            info = zipfile.ZipInfo(entry.name)  # its time is 1980
+            info.create_system = 3  # Unix, which has modes
+            info.external_attr = (0o100000 | entry.mode) << 16
+            info.compress_type = zipfile.ZIP_DEFLATED
+            archive.writestr(info, entry.data)
 
 
 def write_tar(path: Path, entries: Iterator[Entry] | list[Entry]) -> None:
@@ -194,7 +256,11 @@ def write_tar(path: Path, entries: Iterator[Entry] | list[Entry]) -> None:
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for entry in entries:
             info = tarfile.TarInfo(entry.name)
-            info.size, info.mode, info.mtime = len(entry.data), entry.mode, TIME
+            info.mode, info.mtime = entry.mode, TIME
+            if entry.link:
+                info.type, info.linkname = tarfile.SYMTYPE, entry.link
+            else:
+                info.size = len(entry.data)
             tar.addfile(info, io.BytesIO(entry.data))
     if path.suffix == ".xz":
         import lzma

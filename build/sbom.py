@@ -1,7 +1,8 @@
-"""What a frozen build holds: a CycloneDX 1.6 document, and the licence texts of everything in it.
+"""Software bill of materials of a frozen build: a CycloneDX 1.6 document and all licence texts.
 
-Packages say themselves what was compiled into them (PEP 770), Debian knows its libraries; those of other
-systems have a name only. Nothing here depends on the time or the place of the build.
+Python packages list the code compiled into them (PEP 770); Debian and conda know the packages of their
+libraries; for other systems only a library's name is known. The output does not depend on the time or the
+place of the build.
 """
 
 import json
@@ -16,7 +17,7 @@ from importlib.metadata import Distribution, distributions
 from pathlib import Path
 from typing import Any
 
-Component = dict[str, Any]  # as CycloneDX has it
+Component = dict[str, Any]  # a CycloneDX component
 
 
 def collect(sources: Iterable[str], version: str, own_licence: Path, target: Path) -> list[tuple[str, str]]:
@@ -31,8 +32,8 @@ def collect(sources: Iterable[str], version: str, own_licence: Path, target: Pat
     for component, texts in _bundled({Path(source).resolve() for source in sources}):
         components[component["bom-ref"]] = component
         if texts:
-            text = "\n\n".join(path.read_text(errors="replace").strip() for path in sorted(texts)) + "\n"
-            (target / "licences" / f"{component['name']}.txt").write_text(text)
+            text = "\n\n".join(path.read_text("utf-8", "replace").strip() for path in sorted(texts)) + "\n"
+            (target / "licences" / f"{component['name']}.txt").write_text(text, "utf-8")
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
@@ -40,16 +41,17 @@ def collect(sources: Iterable[str], version: str, own_licence: Path, target: Pat
         "metadata": {"component": _component("application", "kukuri-sidecar", version, "MIT")},
         "components": [components[ref] for ref in sorted(components)],
     }
-    (target / "sbom.json").write_text(json.dumps(document, indent=1, ensure_ascii=False) + "\n")
+    (target / "sbom.json").write_text(json.dumps(document, indent=1, ensure_ascii=False) + "\n", "utf-8")
     files = sorted(path for path in target.rglob("*") if path.is_file())
     return [(str(path), str(path.parent.relative_to(target))) for path in files]
 
 
 def _bundled(sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:
-    stdlib = Path(sysconfig.get_path("stdlib")).resolve()
+    prefix = Path(sys.base_prefix).resolve()
+    places = (Path(sysconfig.get_path("stdlib"), "LICENSE.txt"), *prefix.glob("LICENSE*.txt"))
     yield (
         _component("application", "python", platform.python_version(), "Python-2.0"),
-        [path for path in (stdlib / "LICENSE.txt", stdlib.parents[1] / "LICENSE.txt") if path.exists()],
+        [path for path in places if path.exists()],
     )
     for found in distributions():
         files = {Path(str(found.locate_file(file))).resolve() for file in found.files or ()}
@@ -57,11 +59,12 @@ def _bundled(sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:
             sources -= files
             yield _package(found), [path for path in files if _is_licence(path)]
             for document in sorted(path for path in files if path.parent.name == "sboms"):
-                for part in json.loads(document.read_text()).get("components", []):
+                for part in json.loads(document.read_text("utf-8")).get("components", []):
                     yield {"bom-ref": part.get("purl", part["name"]), **part}, []
+    yield from _conda(prefix, sources)
     if sys.platform == "linux" and shutil.which("dpkg-query"):
         for source in sorted(sources):
-            if ".so" in source.name and Path(sys.base_prefix).resolve() not in source.parents:
+            if ".so" in source.name and prefix not in source.parents:
                 yield from _debian(source)
 
 
@@ -70,14 +73,36 @@ def _package(found: Distribution) -> Component:
     name = re.sub(r"[-_.]+", "-", about["Name"]).lower()
     classifiers = [line for line in about.get_all("Classifier", []) if line.startswith("License ::")]
     licence = about.get("License-Expression") or about.get("License") or " ".join(classifiers)
-    licence = licence if len(licence) < 100 else classifiers[0]  # some put the whole text there
+    licence = licence if len(licence) < 100 else classifiers[0]  # some packages put the whole text there
     return _component(
         "library", name, found.version, licence.rpartition(":: ")[2], f"pkg:pypi/{name}@{found.version}"
     )
 
 
+def _conda(prefix: Path, sources: set[Path]) -> Iterable[tuple[Component, list[Path]]]:
+    """Return the packages that own the libraries of a conda Python.
+
+    Their licences are in the package cache; those of GCC's libraries are installed.
+    """
+    for record in sorted(prefix.glob("conda-meta/*.json")):
+        about = json.loads(record.read_text("utf-8"))
+        name, version, licence = about["name"], about["version"], about["license"]
+        files = {(prefix / file).resolve() for file in about["files"]}
+        if files & sources and name not in ("python", "libpython"):
+            build = f"build={about['build']}&channel=conda-forge&subdir={about['subdir']}"
+            texts = [path for path in files if "licenses" in path.parts]
+            texts += Path(about["extracted_package_dir"], "info", "licenses").rglob("*")
+            yield (
+                _component("library", name, version, licence, f"pkg:conda/{name}@{version}?{build}"),
+                [path for path in texts if path.is_file() and path.suffix.lower() not in (".docx", ".rtf")],
+            )
+
+
 def _debian(library: Path) -> Iterable[tuple[Component, list[Path]]]:
-    """The package that owns a library; on a merged /usr it may be known by the other path."""
+    """Return the package that owns a library.
+
+    With a merged /usr it may be registered under the other path.
+    """
     for path in (str(library), str(library).removeprefix("/usr")):
         owner = subprocess.run(["dpkg-query", "--search", path], capture_output=True, text=True)
         if owner.returncode == 0:

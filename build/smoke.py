@@ -1,4 +1,4 @@
-"""Start a frozen binary: its self-test, then one short conversation. Exits 1 with a reason on silence."""
+"""Start a frozen binary: its self-test, then one short exchange. Exits with 1 and a reason on failure."""
 
 import json
 import subprocess

@@ -2,49 +2,49 @@
 
 export type ErrorKind = "parse_error" | "internal_error" | "invalid_params" | "method_not_found" | "invalid_request" | "not_initialized" | "already_initialized" | "protocol_mismatch" | "cancelled" | "shutting_down" | "invalid_config" | "env_locked" | "profile_in_use" | "identity_corrupt" | "storage_error" | "unknown_subscription" | "outcome_unknown" | "host_identity" | "invalid_peer" | "no_addresses" | "unknown_peer" | "peer_blocked" | "dial_timeout" | "handshake_failed" | "identity_mismatch" | "refused" | "offline" | "udp_blocked" | "relay_unavailable" | "dns_failure" | "unknown_topic" | "message_too_large" | "mode_mismatch" | "no_neighbors" | "limit_reached" | "rate_limited";
 
-/** One of our addresses. */
+/** One address of this node. */
 export interface Address {
   /** `host:port`, IPv6 in brackets. */
   address: string;
-  /** How we know it. */
+  /** How the node knows it. `interface`: address of a network interface. `dht_vote`: public address that DHT nodes report. `port_mapping`: opened at the router. `advertised`: from `net.advertise`. `relay`: reported by a relay. */
   source: "advertised" | "dht_vote" | "interface" | "port_mapping" | "relay";
 }
 
-/** Who may come in by himself. */
+/** Conditions for unknown peers that connect to this node. */
 export interface AdmissionConfig {
-  /** proof of work that strangers need while three quarters of max_peers are connected; 0: none. Plain iroh nodes have none. Default: 0. */
+  /** Bits of proof of work that the endpoint id of an unknown peer must have while at least 75 % of `max_peers` are connected. 0: none. Ordinary iroh nodes have no proof of work and are refused then; sidecars get one by `identity.rotate`. Default: 0. */
   pow_bits?: number;
 }
 
-/** Everything that UDP and relays carry for us, what we do for others included. */
+/** Limits for the whole network traffic of the node, including what it does for others. */
 export interface BandwidthConfig {
-  /** 0: no cap; else at least 8192. Messages wait for their turn, publishes beyond it are refused with rate_limited. Default: 0. */
+  /** Maximum upload in bytes per second, at least 8192; 0: no limit. Messages wait until they can be sent; if too many wait, `topic.publish` fails with `rate_limited`. Default: 0. */
   up_bytes_per_s?: number;
-  /** 0: no cap; else at least 8192. Peers that send more must wait. Default: 0. */
+  /** Maximum download in bytes per second, at least 8192; 0: no limit. Peers that send more are slowed down. Default: 0. */
   down_bytes_per_s?: number;
-  /** send a peer no more than its path carries: what keeps the swarm together first, then our own messages, then those of others. Default: true. */
+  /** Adapt to slow connections: send a peer no more than its connection carries. Control messages go first, then messages of this node, then those passed on for others. Default: true. */
   adaptive?: boolean;
 }
 
-/** All our datagrams, DHT included, over the last seconds; and what a lack of bandwidth has cost. */
+/** Network traffic over the last 5 seconds, and messages held back for lack of bandwidth. */
 export interface BandwidthFigures {
-  /** Sent. */
+  /** Bytes sent per second. */
   up_bytes_per_s: number;
-  /** Received. */
+  /** Bytes received per second. */
   down_bytes_per_s: number;
-  /** Messages to a peer that waited for their turn. */
+  /** Messages that had to wait before they were sent to a neighbour. */
   delayed: number;
-  /** Those of others that were dropped and announced instead. */
+  /** Messages of others that were not passed on to a neighbour in full, only announced to it. */
   shed: number;
 }
 
-/** The peers that the configuration names. */
+/** The peers in `bootstrap_peers` of the configuration. */
 export interface BootstrapFigures {
-  /** The layer that `bootstrap_peers` comes from. */
+  /** The configuration layer that sets `bootstrap_peers`, see `origins` of `config.get`. */
   source: "bundle" | "default" | "env" | "host" | "user";
-  /** Of these the ones that we dialled or that are connected. */
+  /** How many of them were dialled or are connected. */
   dialed: number;
-  /** Of these the connected ones. */
+  /** How many of them are connected. */
   connected: number;
 }
 
@@ -54,70 +54,81 @@ export interface CancelParams {
   id: string | number;
 }
 
-/** What one check says. */
+/** Result of one check. */
 export interface CheckResult {
-  /** Which check. */
+  /** The check. */
   id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
-  /** `skipped`: there is nothing to judge by. */
+  /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
-  /** What was seen. Only `topic.same_id` names something: the topics. */
+  /** What was observed, as English text. It contains no addresses, ids or paths, except for the topic ids of `topic.same_id`. */
   evidence: string;
-  /** Never changes its meaning. */
+  /** Stable name of the advice, for translations; null if there is nothing to do. */
   advice_id: string | null;
-  /** English text for a person. */
+  /** What the user can do, as English text; null if there is nothing to do. */
   advice: string | null;
 }
 
-/** The host, for the log. */
+/** The application that started the sidecar. */
 export interface Client {
-  /** Name of the host program. */
+  /** Name of the application. */
   name: string;
-  /** Version of the host program. Default: "". */
+  /** Version of the application. Default: "". */
   version?: string;
 }
 
-/** One part of the sidecar and its surroundings. */
+/** Health of one part of the node. */
 export interface Component {
-  /** `idle`: nothing to do, and nothing wrong. */
+  /** State of this part; `components` explains the values. */
   state: "degraded" | "disabled" | "failed" | "idle" | "ok" | "starting";
-  /** Unix time at which it came into this state. */
+  /** Unix time in milliseconds since which it has been in this state. */
   since_ms: number;
-  /** English text for a person. */
+  /** Explanation, as English text. */
   detail: string;
-  /** Error kind, while something is wrong. */
+  /** Error kind while there is a problem, otherwise null. */
   last_error: string | null;
 }
 
-/** All parts, always. */
+/** The parts of the node, each with its state. `ok`: works. `idle`: nothing to do, and no problem. `starting`: not ready yet. `degraded`: works with limitations. `failed`: does not work. `disabled`: switched off. */
 export interface Components {
+  /** Mainline DHT: ok with at least 8 nodes that answer. */
   dht: Component;
+  /** Search for peers by DNS: ok if a DNS server answers. */
   dns: Component;
+  /** Search for peers at pkarr relays: ok if a relay answers. */
   pkarr: Component;
+  /** The relays in `relay.urls`: ok if one of them serves this node. */
   relay: Component;
+  /** Discovery on the local network: ok if multicast packets arrive. */
   local: Component;
+  /** UDP: ok if packets are sent and received. */
   udp: Component;
+  /** Connections: ok with at least one connected peer. */
   peers: Component;
+  /** Topics: ok if every joined topic has a neighbour. */
   topics: Component;
+  /** Message flow: degraded for a minute after events were lost or `topic.publish` was rate limited. */
   messages: Component;
+  /** The profile: ok if the last write succeeded. */
   storage: Component;
+  /** The connection to the application: degraded or failed if the application reads too slowly or not at all. */
   rpc: Component;
 }
 
-/** Everything a host may configure. */
+/** Configuration of the node. Every field is optional and can be changed while the node runs. */
 export interface Config {
-  /** peers to dial at the start, for every topic. Default: []. */
+  /** Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets. Default: []. */
   bootstrap_peers?: Array<string>;
-  /** off: no DHT packet at all, rendezvous included. Default: true. */
+  /** Use the Mainline DHT to find peers and members of topics. false: no DHT packet is sent. Default: true. */
   enable_dht?: boolean;
-  /** look endpoints up by DNS. Default: true. */
+  /** Search for peers by DNS. Default: true. */
   enable_dns?: boolean;
-  /** find and be found at pkarr relays. Default: true. */
+  /** Search for peers at pkarr relays, and publish the addresses of this node there. Default: true. */
   enable_pkarr?: boolean;
-  /** find peers and members of our topics on the local network, and be found there. Default: true. */
+  /** Find peers and members of topics on the local network, and let them find this node. Default: true. */
   enable_local?: boolean;
-  /** remember up to 1024 peers for 30 days, and the topics that ask for it. Default: true. */
+  /** Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and topics joined with `remember`. Default: true. */
   persist_peers?: boolean;
-  /** connected peers at once. Default: 50. */
+  /** Maximum number of connected peers. Default: 50. */
   max_peers?: number;
   net?: NetConfig;
   connect?: ConnectConfig;
@@ -137,295 +148,295 @@ export interface Config {
 
 /** The configuration in force. */
 export interface ConfigGetResult {
-  /** Every field, as in `config.schema.json`. */
+  /** Every configuration field with its value in force, nested as in `config.schema.json`. */
   config: Record<string, unknown>;
-  /** By dotted field: the layer that set it; the rest: defaults. */
+  /** The layer that set each value, by dotted field name such as `dht.mode`: `bundle` (file given by `--config`), `user` (`config.json` in the profile), `host` (`initialize` and `config.set`) or `env` (environment variable). Fields that are not listed have their default. */
   origins: Record<string, "bundle" | "env" | "host" | "user">;
-  /** Dotted fields fixed by the environment. */
+  /** Dotted names of the fields that an environment variable fixes; `config.set` cannot change them. */
   locked: Array<string>;
 }
 
 /** Params of `config.set`. */
 export interface ConfigSetParams {
-  /** Partial configuration; null takes our value away, so that the lower layer shows. */
+  /** The fields to change, nested as in `initialize`. `null` removes the application's own value, so that the value of the next lower layer or the default applies. */
   patch: Record<string, unknown>;
-  /** Also write it into the profile's `config.json`. Default: false. */
+  /** true: also write the change to `config.json` in the profile, so that it survives a restart. Default: false. */
   persist?: boolean;
-  /** Only say what would change. Default: false. */
+  /** true: validate the patch and report what would change, but change nothing. Default: false. */
   dry_run?: boolean;
 }
 
-/** The change is in force. */
+/** What the patch has changed or, with `dry_run`, would change. */
 export interface ConfigSetResult {
-  /** Dotted fields whose value in force is another now. */
+  /** Dotted names of the fields whose value in force is different now. */
   changed: Array<string>;
-  /** The profile keeps it; never with `ephemeral`. */
+  /** true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile. */
   persisted: boolean;
 }
 
-/** Dials and the life of a connection. */
+/** Timeouts and retries of connections, in milliseconds. */
 export interface ConnectConfig {
-  /** one dial over all addresses. Default: 10000. */
+  /** Time limit of one connection attempt, which tries all addresses of the peer. Default: 10000. */
   timeout_ms?: number;
-  /** absolute limit of a handshake. Default: 5000. */
+  /** Time limit of an inbound QUIC handshake. Default: 5000. */
   handshake_timeout_ms?: number;
-  /** heartbeat, as iroh's. Default: 5000. */
+  /** Interval of keep-alive packets on an idle connection; the default is that of iroh. Default: 5000. */
   keepalive_interval_ms?: number;
-  /** silence until a peer is called disconnected. Default: 15000. */
+  /** A peer that has sent nothing for so long counts as disconnected. Default: 15000. */
   dead_after_ms?: number;
-  /** QUIC transport parameter of new connections. Default: 30000. */
+  /** QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections. Default: 30000. */
   idle_timeout_ms?: number;
-  /** first pause between dials. Default: 500. */
+  /** Pause after the first failed attempt to connect to a peer; it doubles with each further failure. Default: 500. */
   backoff_min_ms?: number;
-  /** longest pause between dials. Default: 60000. */
+  /** Longest pause between two attempts to connect to a peer. Default: 60000. */
   backoff_max_ms?: number;
 }
 
-/** Connections to peers; one that is dialled from both sides counts once. */
+/** Connections to peers. Two connections to the same peer count once. */
 export interface ConnectionFigures {
   /** Connected peers. */
   active: number;
-  /** Of these without a relay. */
+  /** Connected peers that are reached directly. */
   direct: number;
-  /** Of these by a relay. */
+  /** Connected peers that are reached through a relay. */
   relay: number;
-  /** Of these the ones that dialled us. */
+  /** Connected peers that opened the connection themselves. */
   inbound: number;
-  /** Dials that failed, by error kind. */
+  /** Failed connection attempts, by error kind. */
   failures: Record<string, number>;
-  /** From dial to connection: half were as fast. */
+  /** Median time from the start of a dial to the connection, in milliseconds; null: none yet. */
   handshake_p50_ms: number | null;
-  /** From dial to connection: 19 of 20 were as fast. */
+  /** 95th percentile of the time from the start of a dial to the connection, in milliseconds; null: none yet. */
   handshake_p95_ms: number | null;
 }
 
-/** The Mainline DHT. */
+/** The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server. */
 export interface DhtConfig {
-  /** host:port; your own list makes a private DHT. */
+  /** DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get a private DHT. */
   bootstrap_nodes?: Array<string>;
-  /** whether we answer others; client: never. Default: "auto". */
+  /** Whether this node answers queries of other DHT nodes. `server`: always. `client`: never. `auto`: once it has proved to be reachable from the internet. Default: "auto". */
   mode?: "auto" | "client" | "server";
-  /** our record; ± 10 %; nodes forget it after two hours. Default: 3600000. */
+  /** Interval at which this node publishes its addresses in the DHT again, in milliseconds ± 10 %. DHT nodes delete them after two hours. Default: 3600000. */
   republish_interval_ms?: number;
-  /** remember up to 200 good nodes per family. Default: true. */
+  /** Store up to 200 good DHT nodes per address family in the profile, for a faster start. Default: true. */
   persist_table?: boolean;
 }
 
-/** The Mainline DHT, both address families together. */
+/** Mainline DHT, IPv4 and IPv6 together. */
 export interface DhtFigures {
-  /** Queries sent, a packet each. */
+  /** Queries sent, one packet each. */
   queries: number;
-  /** Answers to them, a packet each. */
+  /** Responses received to these queries. */
   responses: number;
-  /** Queries that nobody answered. */
+  /** Queries that were not answered. */
   timeouts: number;
-  /** Queries answered by an error, a packet each. */
+  /** Queries that were answered with an error. */
   errors: number;
-  /** Nodes in the routing table that answered lately. */
+  /** Nodes in the routing table that have answered recently. */
   nodes_good: number;
-  /** Other nodes in the routing table. */
+  /** All other nodes in the routing table. */
   nodes_dubious: number;
-  /** Estimate of all nodes; null: not known yet. */
+  /** Estimated number of nodes in the whole DHT; null: not known yet. */
   network_size: number | null;
-  /** Items and announcements that nodes took. */
+  /** Records and topic announcements that were stored by at least one DHT node. */
   publishes_ok: number;
-  /** Items and announcements that no node took. */
+  /** Records and topic announcements that no DHT node stored. */
   publishes_failed: number;
-  /** Queries of others that we answered. */
+  /** Queries of other nodes that this node answered. */
   requests_served: number;
-  /** Queries of others left unanswered because they were too many. */
+  /** Queries of other nodes that were ignored because of the rate limit. */
   requests_limited: number;
 }
 
-/** One check of a `diagnostics.run` that is under way. */
+/** One check of a running `diagnostics.run` is finished. The fields are the same as in its result. */
 export interface DiagnosticsResultEvent {
   type: "diagnostics.result";
-  /** The request that asked for it. */
+  /** `id` of the `diagnostics.run` request. */
   request_id: string | number | null;
-  /** Which check. */
+  /** The check. */
   id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
-  /** `skipped`: there is nothing to judge by. */
+  /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
-  /** What was seen. */
+  /** What was observed, as English text. */
   evidence: string;
-  /** Never changes its meaning. */
+  /** Stable name of the advice, for translations; null if there is nothing to do. */
   advice_id: string | null;
-  /** English text for a person. */
+  /** What the user can do, as English text; null if there is nothing to do. */
   advice: string | null;
 }
 
 /** Params of `diagnostics.run`. */
 export interface DiagnosticsRunParams {
-  /** Only these; null: all. Default: null. */
+  /** The checks to run; null: all. Default: null. */
   checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
-  /** Then everything is judged by what is known so far. Default: 10000. */
+  /** Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. Default: 10000. */
   timeout_ms?: number;
-  /** Add a text that may be shown to anybody. Default: false. */
+  /** true: also return a text report that can be shared safely, for instance in a bug report. Default: false. */
   report?: boolean;
 }
 
-/** What is wrong, and what is not. */
+/** The results of all checks. */
 export interface DiagnosticsRunResult {
-  /** The likeliest cause first. */
+  /** One entry per check, the most likely cause first. */
   results: Array<CheckResult>;
-  /** For an issue: free of keys, payloads, addresses, topics and paths. */
+  /** The text report; null unless requested. It contains no keys, messages, addresses, topics or paths. */
   report: string | null;
 }
 
 /** Params of `discovery.publish`. */
 export interface DiscoveryPublishParams {
-  /** Where; null: all enabled. Default: null. */
+  /** Where to publish: `dht` (Mainline DHT), `pkarr` (pkarr relays, which also answer DNS queries), `local` (local network), `provider` (providers registered by the application). null: everywhere that is enabled. Default: null. */
   sinks?: Array<"dht" | "local" | "pkarr" | "provider"> | null;
 }
 
-/** One entry per sink. */
+/** The result for each place. */
 export interface DiscoveryPublishResult {
-  /** The sinks, in the order asked for. */
+  /** One entry per place, in the order of the params. */
   sinks: Array<SinkResult>;
 }
 
 /** Params of `discovery.resolve`. */
 export interface DiscoveryResolveParams {
-  /** An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too. */
+  /** The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
   endpoint_id: string;
-  /** Whom to ask; null: all that are enabled. Default: null. */
+  /** Where to search: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays over HTTPS), `local` (local network), `provider` (providers registered by the application). null: all sources that are enabled. Default: null. */
   sources?: Array<"dht" | "dns" | "local" | "pkarr" | "provider"> | null;
-  /** For all sources together. Default: 10000. */
+  /** Time limit of the whole search, in milliseconds. Default: 10000. */
   timeout_ms?: number;
-  /** Stop at the first find, or when all sources are through. Default: "first". */
+  /** `first`: return as soon as one source has found the endpoint. `all`: wait until every source has finished. Default: "first". */
   until?: "all" | "first";
 }
 
-/** What the sources say of the endpoint; only its identity is certain, and only once it is connected. */
+/** What the sources report about the endpoint. Nothing proves that it is reachable there until a connection succeeds. */
 export interface DiscoveryResolveResult {
-  /** An endpoint id. */
+  /** The endpoint that was searched for. */
   endpoint_id: string;
-  /** Where it may be dialled. */
+  /** Addresses at which it may be dialled directly. */
   addresses: Array<ResolvedAddress>;
-  /** Relays it may be dialled through. */
+  /** URLs of the relays through which it may be dialled. */
   relay_urls: Array<string>;
-  /** By source: when its first find came. */
+  /** By source: milliseconds until its first result. */
   latency_ms: Record<string, number>;
-  /** By source: error kind of those that found nothing. */
+  /** By source: the error kind, if it failed or found nothing. */
   source_errors: Record<string, string>;
 }
 
-/** Endpoint records by DNS. */
+/** Search for the addresses of an endpoint by DNS. */
 export interface DnsConfig {
-  /** domains below which endpoints are looked up; iroh's. */
+  /** Domains in which endpoint ids are looked up; the default is the public server of iroh. */
   origins?: Array<string>;
-  /** ip:port; empty: the servers that the system asks. Default: []. */
+  /** DNS servers to ask, as `ip:port`. Empty: those of the operating system. Default: []. */
   servers?: Array<string>;
-  /** of one question. Default: 3000. */
+  /** Time limit of one DNS query, in milliseconds. Default: 3000. */
   timeout_ms?: number;
 }
 
-/** `error.data` of every error; hosts switch on `kind`. */
+/** `error.data` of every error. */
 export interface ErrorData {
-  /** Never changes its meaning. */
+  /** What has gone wrong. Use this field to handle errors; a kind never changes its meaning. */
   kind: ErrorKind;
-  /** The same call may succeed later. */
+  /** true: the same call may succeed later. */
   retryable: boolean;
-  /** Fields that belong to the kind. */
+  /** Further information; the fields depend on the kind. */
   details: Record<string, unknown>;
 }
 
-/** What every event starts with; the fields of its type follow in the same object. */
+/** The fields that every event starts with; those of its type follow in the same object. */
 export interface EventHeader {
-  /** The subscription it belongs to. */
+  /** Number of the subscription that the event belongs to, from `events.subscribe`. */
   subscription: number;
-  /** Number within the subscription, from 1. */
+  /** Number of the event within its subscription, counted from 1. */
   seq: number;
-  /** Unix time. */
+  /** Unix time of the event in milliseconds. */
   ts_ms: number;
 }
 
 /** Params of `events.subscribe`. */
 export interface EventsSubscribeParams {
-  /** Which events; null: all except `log`. Default: null. */
+  /** The event types to receive; null: all except `log`. Default: null. */
   types?: Array<string> | null;
-  /** Of events that name a topic, only these; null: all. Default: null. */
+  /** Receive only the events of these topics. Events that belong to no topic are not affected. null: all topics. Default: null. */
   topic_ids?: Array<string> | null;
-  /** Go on with this one instead of a new one; its filter stays as it is. Default: null. */
+  /** Resume this subscription instead of creating one; leave out `types` and `topic_ids`, as its filter cannot change. Default: null. */
   subscription?: number | null;
-  /** Of `subscription`: the last event that is still known; null: tell all that is kept. Default: null. */
+  /** Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored. Default: null. */
   after_seq?: number | null;
 }
 
-/** Events with this number follow the answer. */
+/** The subscription exists; its events follow this answer. */
 export interface EventsSubscribeResult {
-  /** Number of the subscription, never used twice. */
+  /** Number of the subscription, which every one of its events carries. Numbers are never reused. */
   subscription: number;
 }
 
 /** Params of `events.unsubscribe`. */
 export interface EventsUnsubscribeParams {
-  /** As `events.subscribe` gave it. */
+  /** The number that `events.subscribe` returned. */
   subscription: number;
 }
 
-/** No event of the subscription follows this answer. */
+/** The subscription has ended; none of its events follows this answer. */
 export interface EventsUnsubscribeResult {
-  /** `seq` of the last event that passed the filter. */
+  /** `seq` of the last event that matched the filter; 0 if there was none. */
   last_seq: number;
-  /** Events up to `last_seq` that no event and no `lagged` has told of. */
+  /** Number of events up to `last_seq` that were neither sent nor counted by a `lagged` event. */
   missed: number;
 }
 
-/** Defaults of topics. */
+/** Defaults and limits of topics. */
 export interface GossipConfig {
-  /** default for topic.join. Default: "auto". */
+  /** Default of `mode` in `topic.join`: whether messages are signed. Default: "auto". */
   mode?: "auto" | "raw" | "signed";
-  /** equal in the whole swarm; more than 4096 only in private ones. Default: 4096. */
+  /** Default of `max_message_bytes` in `topic.join`. All members of a topic must use the same value; that of iroh-gossip is 4096, so use more only if all members are yours. Default: 4096. */
   max_message_bytes?: number;
-  /** let sidecars recognise each other, for faster messages; Rust nodes never notice. Default: true. */
+  /** Let sidecars recognise each other. This makes hole punching possible and messages faster; other iroh programs do not notice it. Default: true. */
   announce_capabilities?: boolean;
-  /** neighbours per topic. Default: 5. */
+  /** Number of gossip neighbours per topic that the node tries to keep. Default: 5. */
   active_view?: number;
 }
 
-/** All topics together, those we left included. */
+/** Messages of all topics together, including topics that were left. */
 export interface GossipFigures {
-  /** Topics joined by the host. */
+  /** Topics joined. */
   joins: number;
-  /** Messages sent by the host. */
+  /** Messages sent by the application. */
   published: number;
-  /** Messages received, each once. */
+  /** Different messages received. */
   received: number;
-  /** Further copies of them. */
+  /** Further copies of messages that were already received. */
   duplicates: number;
-  /** Messages refused. */
+  /** Messages rejected. */
   invalid: number;
-  /** Bytes received in gossip streams. */
+  /** Bytes received for topics. */
   bytes_in: number;
-  /** Bytes written to gossip streams. */
+  /** Bytes sent for topics. */
   bytes_out: number;
-  /** Neighbours that get payloads at once, summed over topics. */
+  /** Neighbours that get every message at once (PlumTree eager push), summed over all topics. */
   eager: number;
-  /** Neighbours that get announcements first, summed over topics. */
+  /** Neighbours that only get the ids of new messages (PlumTree lazy push), summed over all topics. */
   lazy: number;
-  /** Announced messages that we had to ask for. */
+  /** Messages that had to be requested, because only their id had arrived. */
   grafts: number;
-  /** Times that we asked a neighbour for announcements only. */
+  /** Times that a neighbour was asked to send only the ids of new messages. */
   prunes: number;
 }
 
-/** The overall verdict, `online` or a component's state changed; `health.get` tells the rest. */
+/** The health of the node or of one of its components has changed. `health.get` returns the details. */
 export interface HealthChangedEvent {
   type: "health.changed";
-  /** As in `health.get`. */
+  /** Health of the whole node, as in `health.get`. */
   overall: "degraded" | "down" | "ok";
-  /** How far our packets are known to get. */
+  /** Network state, as in `health.get`. */
   online: "local_only" | "offline" | "online";
-  /** By component: its new state. */
+  /** The new state of each component that has changed, by its name in `health.get`. */
   changed: Record<string, "degraded" | "disabled" | "failed" | "idle" | "ok" | "starting">;
 }
 
-/** How we are. An empty configuration without topics is `idle` and `ok`, not an error. */
+/** Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`, not in error. */
 export interface HealthGetResult {
-  /** `down`: nobody can be reached; `degraded`: a component is `degraded` or `failed`. */
+  /** `ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached. */
   overall: "degraded" | "down" | "ok";
-  /** How far our packets are known to get. */
+  /** `online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network. */
   online: "local_only" | "offline" | "online";
   components: Components;
   peers: PeerHealth;
@@ -435,143 +446,143 @@ export interface HealthGetResult {
 
 /** Params of `identity.rotate`. */
 export interface IdentityRotateParams {
-  /** Look for a key with this proof of work, for nodes with `admission.pow_bits`: one more bit takes twice as long, 16 some seconds. Default: 0. */
+  /** Find a key with a proof of work of this many bits, which nodes with `admission.pow_bits` may require. Each bit doubles the time; 16 bits take some seconds. 0: no proof of work. Default: 0. */
   pow_bits?: number;
 }
 
-/** We are somebody else now. */
+/** The node continues under a new endpoint id. */
 export interface IdentityRotateResult {
-  /** An endpoint id. */
+  /** The new endpoint id. */
   endpoint_id: string;
-  /** An endpoint id. */
+  /** The old endpoint id, which is no longer reachable. */
   previous_endpoint_id: string;
 }
 
 /** Params of `initialize`. */
 export interface InitializeParams {
-  /** The contract the host speaks: 1. */
+  /** Version of this API that the application was written for: 1. */
   api_version: number;
-  /** Who is calling. Default: null. */
+  /** Name and version of the application. Default: null. */
   client?: Client | null;
-  /** Absolute path of the profile; null: `kukuri-sidecar` in the user's data directory. Default: null. */
+  /** Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the data directory of the user. Default: null. */
   data_dir?: string | null;
-  /** A fresh identity; nothing is written at all. Default: false. */
+  /** true: use no profile. The node gets a new identity, and nothing is written to disk. Default: false. */
   ephemeral?: boolean;
-  /** The identity, kept by the host; nothing is written. Default: null. */
+  /** The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. null: the key in the profile, which is created at the first start. Default: null. */
   secret_key_hex?: string | null;
-  /** Partial configuration (api.md section 6). Default: {}. */
+  /** Configuration fields that should not have their default value, nested as in `config.schema.json`. Default: {}. */
   config?: Config;
 }
 
-/** The node runs; whatever needs the network comes as events. */
+/** The node is running. Connections, peers and messages are reported by events. */
 export interface InitializeResult {
-  /** The contract this process speaks. */
+  /** Version of this API that the sidecar speaks. */
   api_version: number;
   /** Version of the sidecar. */
   version: string;
-  /** Changes with any change of the OpenRPC document. */
+  /** Hash of the OpenRPC document. It changes whenever the API or its documentation changes. */
   schema_hash: string;
-  /** An endpoint id. */
+  /** Endpoint id of this node: its public key, by which others know it. */
   endpoint_id: string;
-  /** Where the identity comes from. */
+  /** Where the key comes from. `loaded`: from the profile. `created`: new, and stored in the profile. `host`: from `secret_key_hex`. `ephemeral`: new, for this run only. */
   identity: "created" | "ephemeral" | "host" | "loaded";
-  /** Config fields fixed by the environment. */
+  /** Dotted names of the configuration fields that an environment variable fixes. */
   locked: Array<string>;
-  /** Sentences for an operator. */
+  /** Problems that did not prevent the start, such as an unknown key in a configuration file; English sentences. */
   warnings: Array<string>;
-  /** Topics joined again from the last run. */
+  /** Number of topics that were joined again because of `remember` in `topic.join`. */
   restored_topics: number;
 }
 
-/** Events were lost because the host read too slowly; its `seq` is the first lost one. */
+/** Events were lost because the application read too slowly. Its `seq` is that of the first lost event. If `topic_id` is null, state events may be among them: read the current state with `health.get`, `peer.list` and `topic.list`. */
 export interface LaggedEvent {
   type: "lagged";
-  /** Topic of the lost events; null for events without one. */
+  /** The topic of the lost events; null for events that belong to no topic. */
   topic_id: string | null;
   /** Number of lost events. */
   missed: number;
 }
 
-/** How long something took, in milliseconds; percentiles of the last 128 times. */
+/** How long something took, in milliseconds. The percentiles cover the last 128 measurements. */
 export interface Latency {
-  /** How often. */
+  /** Number of measurements. */
   count: number;
-  /** Half of them were as fast; null: none yet. */
+  /** Median; null: nothing measured yet. */
   p50: number | null;
-  /** 19 of 20 were as fast. */
+  /** 95th percentile; null: nothing measured yet. */
   p95: number | null;
-  /** The last one. */
+  /** Latest measurement; null: none yet. */
   last: number | null;
 }
 
-/** How full something with a bound is. */
+/** Usage of one limit. */
 export interface Level {
-  /** Fill level; where there are several of a kind, of the fullest. */
+  /** Current value. If there are several objects of the kind, such as queues, that of the fullest one. */
   used: number;
-  /** The bound. */
+  /** Maximum. */
   max: number;
 }
 
-/** Bounds a host may move. */
+/** Limits that protect the node and its peers from overload. */
 export interface LimitsConfig {
-  /** joined topics. Default: 64. */
+  /** Maximum number of joined and paused topics. Default: 64. */
   topics?: number;
-  /** burst 2x; above: rate_limited. Default: 1000. */
+  /** Messages per second that `topic.publish` accepts, for all topics together; twice as many in a burst. Above that: error `rate_limited`. Default: 1000. */
   publish_per_s?: number;
-  /** burst 2x; a quarter above: it is slowed down, then banned. Default: 1000. */
+  /** Messages per second that one peer may send; twice as many in a burst. A peer that sends over 25 % more is slowed down, and banned if it continues. Default: 1000. */
   messages_per_s_per_peer?: number;
-  /** burst 1 s; above: the peer is slowed down. Default: 4194304. */
+  /** Bytes per second that one peer may send for topics. A peer that sends more is slowed down. Default: 4194304. */
   bytes_per_s_per_peer?: number;
-  /** inbound, all peers; burst 2x; Retry under pressure. Default: 40. */
+  /** Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry). Default: 40. */
   handshakes_per_s?: number;
-  /** inbound connections of one address. Default: 8. */
+  /** Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network. Default: 8. */
   connections_per_ip?: number;
-  /** questions to DHT nodes in flight. Default: 64. */
+  /** Maximum number of DHT queries that wait for an answer at the same time. Default: 64. */
   dht_queries?: number;
 }
 
-/** Discovery on the local network. */
+/** Discovery on the local network by multicast. */
 export interface LocalConfig {
-  /** names of network interfaces; empty: all. Default: []. */
+  /** Names of the network interfaces to use. Empty: all. Default: []. */
   interfaces?: Array<string>;
 }
 
-/** What goes to stderr. */
+/** Log output on stderr and in `log.get`. */
 export interface LogConfig {
-  /** least level shown. Default: "info". */
+  /** Lowest level that is logged. Default: "info". */
   level?: "debug" | "error" | "info" | "warning";
-  /** one line per record. Default: "json". */
+  /** Format on stderr: one JSON object per line, or plain text. Default: "json". */
   format?: "json" | "text";
-  /** levels of single parts, and all below them, as node.topics=debug. Default: []. */
+  /** Other levels for single parts of the sidecar and everything below them, such as `node.topics=debug`. Default: []. */
   modules?: Array<string>;
 }
 
-/** A log line; only for subscriptions that ask for it. */
+/** A new log line. Sent only to subscriptions that name the type `log`. */
 export interface LogEvent {
   type: "log";
-  /** Level. */
+  /** Severity. */
   level: "debug" | "error" | "info" | "warning";
-  /** Part of the sidecar. */
+  /** Part of the sidecar that wrote it. */
   module: string;
-  /** English text; never a payload or a secret. */
+  /** English text. It never contains messages of topics or secrets. */
   message: string;
-  /** Occurrences in a row. */
+  /** How often the same line has occurred in a row. */
   repeated: number;
 }
 
 /** Params of `log.get`. */
 export interface LogGetParams {
-  /** This level and above. Default: "info". */
+  /** Return only lines of this level and above. Default: "info". */
   level?: "debug" | "error" | "info" | "warning";
-  /** Lines at most. Default: 64. */
+  /** Maximum number of lines. Default: 64. */
   limit?: number;
 }
 
-/** The newest lines, newest last. */
+/** The newest log lines. */
 export interface LogGetResult {
-  /** The lines. */
+  /** The lines, oldest first. */
   lines: Array<LogLine>;
-  /** Older lines that the ring no longer holds. */
+  /** Number of older lines that are no longer stored. */
   dropped: number;
 }
 
@@ -589,53 +600,53 @@ export interface LogLine {
   repeated: number;
 }
 
-/** Questions to the servers or neighbours of one source. */
+/** Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network. */
 export interface LookupFigures {
-  /** Questions sent: DNS queries, requests to pkarr relays, multicast questions. */
+  /** Queries sent: to DNS servers, to pkarr relays over HTTPS, or by multicast on the local network. */
   queries: number;
-  /** Answers, also those that say that there is nothing. */
+  /** Answers received, including those that say that nothing was found. */
   ok: number;
-  /** Questions that could not be sent, were refused or not answered in time. */
+  /** Queries that could not be sent, were refused or timed out. */
   failed: number;
-  /** Unix time of the last answer. */
+  /** Unix time in milliseconds of the last answer; null: none yet. */
   last_ok_ms: number | null;
 }
 
-/** The flow of messages. */
+/** Rate of messages, over all topics. */
 export interface MessageHealth {
-  /** Received per second, over the last minute. */
+  /** Messages received per second, averaged over the last minute. */
   in_per_s_1m: number;
-  /** Published per second, over the last minute. */
+  /** Messages sent per second, averaged over the last minute. */
   out_per_s_1m: number;
-  /** Unix time of the last one. */
+  /** Unix time in milliseconds of the last received message; null: none yet. */
   last_received_ms: number | null;
 }
 
 /** Params of `metrics.get`. */
 export interface MetricsGetParams {
-  /** `prometheus`: the same figures also as text for a scraper. Default: "json". */
+  /** `json`: only the fields of the result. `prometheus`: additionally the same metrics as text for a Prometheus scraper. Default: "json". */
   format?: "json" | "prometheus";
 }
 
-/** Counters only grow while the process lives; hosts subtract. */
+/** All metrics. Counters only grow while the process runs; subtract two readings to get a rate. */
 export interface MetricsGetResult {
-  /** Unix time at which counting began. */
+  /** Unix time in milliseconds at which the counters started. */
   since_ms: number;
-  /** Peers that some source, other than the host or the peer itself, told us of. */
+  /** Peers found by discovery or named by other peers. */
   peers_discovered: number;
-  /** As `dht.queries`. */
+  /** Same as `dht.queries`. */
   dht_queries: number;
-  /** As `dns.queries`. */
+  /** Same as `dns.queries`. */
   dns_queries: number;
-  /** Dials, each to all addresses of a peer. */
+  /** Connection attempts; one attempt tries all addresses of a peer. */
   connection_attempts: number;
-  /** Dials that led to an authenticated connection. */
+  /** Connection attempts that succeeded. */
   successful_connections: number;
-  /** Milliseconds until a source found the peer it was last asked for; null: none yet. */
+  /** Milliseconds that the last successful search for a peer took; null: none yet. */
   discovery_latency: number | null;
-  /** Messages delivered to the host. */
+  /** Messages delivered to the application. */
   message_count: number;
-  /** By source: how long until it found a peer. */
+  /** How long it took to find a peer, by discovery source. */
   discovery_latency_ms: Record<string, Latency>;
   dht: DhtFigures;
   dns: LookupFigures;
@@ -648,817 +659,817 @@ export interface MetricsGetResult {
   rpc: RpcFigures;
   bandwidth: BandwidthFigures;
   process: ProcessFigures;
-  /** Everything that can fill up, by the name that `limit_reached` gives it. */
+  /** Usage of every limit, by the name that the error `limit_reached` gives in `limit`. */
   limits: Record<string, Level>;
-  /** All figures in Prometheus' text format; null unless asked for. */
+  /** All metrics in the Prometheus text format; null unless `format` is `prometheus`. */
   prometheus: string | null;
 }
 
-/** A peer is no longer our gossip neighbour. */
+/** A peer is no longer a gossip neighbour in a topic. It may still be a member. */
 export interface NeighborDownEvent {
   type: "topic.neighbor_down";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** An endpoint id. */
+  /** Endpoint id of the former neighbour. */
   endpoint_id: string;
-  /** Who or what ended it. */
+  /** `left`: it left the topic. `connection_lost`: its connection ended. `evicted`: this node replaced or blocked it. `evicted_us`: it replaced this node. `local`: this node left the topic. */
   reason: "connection_lost" | "evicted" | "evicted_us" | "left" | "local";
 }
 
-/** A peer became our gossip neighbour. */
+/** A peer has become a gossip neighbour in a topic: messages are exchanged with it directly. */
 export interface NeighborUpEvent {
   type: "topic.neighbor_up";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** An endpoint id. */
+  /** Endpoint id of the neighbour. */
   endpoint_id: string;
   /** Always null. Default: null. */
   reason?: null;
 }
 
-/** Sockets. */
+/** Network sockets and addresses. */
 export interface NetConfig {
-  /** address of the IPv4 socket; null or off: no IPv4. Default: "0.0.0.0:0". */
+  /** IPv4 address and UDP port to use; port 0: the system chooses a free port. "off" or null: no IPv4 (in `config.set`, use "off"). Default: "0.0.0.0:0". */
   bind_v4?: string | null;
-  /** address of the IPv6 socket; null or off: no IPv6. Default: "[::]:0". */
+  /** IPv6 address and UDP port to use; port 0: the system chooses a free port. "off" or null: no IPv6 (in `config.set`, use "off"). Default: "[::]:0". */
   bind_v6?: string | null;
-  /** extra host:port to publish (port forwarding). Default: []. */
+  /** Additional addresses at which others can reach this node, as `ip:port`, for instance with manual port forwarding. Default: []. */
   advertise?: Array<string>;
-  /** ask the router to let peers in at a port (PCP, NAT-PMP, UPnP). Default: true. */
+  /** Ask the router to forward a UDP port to this node (PCP, NAT-PMP or UPnP), so that peers on the internet can connect. Default: true. */
   port_mapping?: boolean;
-  /** take another UDP port after so many hours, where port 0 says any. Default: 0. */
+  /** Change to another free UDP port about every so many hours, for privacy; only where the configured port is 0. 0: never. Default: 0. */
   port_hours?: number;
-  /** HTTP(S) proxy for pkarr relays and relays; null: as the environment says. Default: null. */
+  /** HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`). Default: null. */
   proxy_url?: string | null;
 }
 
-/** No params. */
+/** This method has no params. */
 export type NoParams = Record<string, never>;
 
-/** Addresses, relay, `online`, `udp_blocked` or NAT verdict changed (debounced 500 ms). */
+/** Addresses, relay or network state of this node have changed. The fields are the same as in the result of `node.info`. At most one such event is sent per second. */
 export interface NodeChangedEvent {
   type: "node.changed";
-  /** An endpoint id. */
+  /** Endpoint id of this node: its public key, by which others know it. */
   endpoint_id: string;
-  /** How far our packets are known to get. */
+  /** `online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network. */
   online: "local_only" | "offline" | "online";
-  /** No UDP gets through here: only relays lead to peers. */
+  /** true: this network lets no UDP through, so peers can be reached only through relays (`relay.urls`). */
   udp_blocked: boolean;
-  /** Local UDP sockets, `host:port`. */
+  /** Local UDP sockets, as `host:port`. */
   bound: Array<string>;
-  /** Where we can be reached, as far as known. */
+  /** Addresses at which others may be able to dial this node directly. */
   addresses: Array<Address>;
-  /** Our home relay. */
+  /** URL of the relay through which others can reach this node; null: none. */
   relay_url: string | null;
-  /** What kind of NAT is between us and the network. */
+  /** NAT between this node and the internet. `none`: it has a public address. `endpoint_independent`: one public port for all peers, so hole punching usually works. `address_dependent`: another port for each peer, so it usually fails. `unknown`: not determined yet. */
   nat: "address_dependent" | "endpoint_independent" | "none" | "unknown";
-  /** Protocols we accept. */
+  /** Protocols (ALPN) that this node accepts. */
   alpns: Array<string>;
   /** Version of the sidecar. */
   version: string;
-  /** The contract this process speaks. */
+  /** Version of this API that the sidecar speaks. */
   api_version: number;
 }
 
-/** Who and where we are. */
+/** Identity, addresses and network state of this node. */
 export interface NodeInfoResult {
-  /** An endpoint id. */
+  /** Endpoint id of this node: its public key, by which others know it. */
   endpoint_id: string;
-  /** How far our packets are known to get. */
+  /** `online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network. */
   online: "local_only" | "offline" | "online";
-  /** No UDP gets through here: only relays lead to peers. */
+  /** true: this network lets no UDP through, so peers can be reached only through relays (`relay.urls`). */
   udp_blocked: boolean;
-  /** Local UDP sockets, `host:port`. */
+  /** Local UDP sockets, as `host:port`. */
   bound: Array<string>;
-  /** Where we can be reached, as far as known. */
+  /** Addresses at which others may be able to dial this node directly. */
   addresses: Array<Address>;
-  /** Our home relay. */
+  /** URL of the relay through which others can reach this node; null: none. */
   relay_url: string | null;
-  /** What kind of NAT is between us and the network. */
+  /** NAT between this node and the internet. `none`: it has a public address. `endpoint_independent`: one public port for all peers, so hole punching usually works. `address_dependent`: another port for each peer, so it usually fails. `unknown`: not determined yet. */
   nat: "address_dependent" | "endpoint_independent" | "none" | "unknown";
-  /** Protocols we accept. */
+  /** Protocols (ALPN) that this node accepts. */
   alpns: Array<string>;
   /** Version of the sidecar. */
   version: string;
-  /** The contract this process speaks. */
+  /** Version of this API that the sidecar speaks. */
   api_version: number;
 }
 
 /** Params of `node.ticket`. */
 export interface NodeTicketParams {
-  /** `iroh`: endpoint ticket; `address`: `<id>@host:port`. Default: "iroh". */
+  /** `iroh`: an iroh endpoint ticket with all addresses. `address`: the short form `<id>@host:port` with one address. Default: "iroh". */
   kind?: "address" | "iroh";
-  /** Which addresses go into it. Default: "all". */
+  /** Which addresses to include: `direct` (IP addresses), `relay` (the relay URL) or `all`. Default: "all". */
   include?: "all" | "direct" | "relay";
 }
 
-/** A string another user can paste. */
+/** A ticket for this node. */
 export interface NodeTicketResult {
-  /** null when nothing dialable is known. */
+  /** The ticket; null if no suitable address is known yet. */
   ticket: string | null;
-  /** Why there is no ticket. */
+  /** Why there is no ticket, as English text; null if there is one. */
   reason: string | null;
 }
 
 /** Params of `peer.connect`. */
 export interface PeerConnectParams {
-  /** A peer: `<id>`, `<id>@host:port` (IPv6 in brackets) or an iroh ticket `endpoint…`. */
+  /** A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). */
   peer: string;
-  /** For the whole dial, all addresses together. Default: 10000. */
+  /** Time limit in milliseconds for the whole call: finding addresses, and dialling all of them. Default: 10000. */
   timeout_ms?: number;
-  /** Dial it after a restart too, until `peer.disconnect`; false: only in this run. Default: false. */
+  /** true: also connect to this peer after every restart, until `peer.disconnect`. Default: false. */
   persist?: boolean;
 }
 
-/** An authenticated connection lives. */
+/** The peer is connected, and its endpoint id was verified. */
 export interface PeerConnectResult {
-  /** An endpoint id. */
+  /** Endpoint id of the peer. */
   endpoint_id: string;
-  /** How datagrams travel. */
+  /** `direct`: packets go straight to the peer. `relay`: they go through a relay. */
   path: "direct" | "relay";
-  /** Address in use; null on a relay. */
+  /** Address of the peer, as `host:port`; null if it is reached through a relay. */
   address: string | null;
-  /** Smoothed round trip time. */
+  /** Smoothed round-trip time in milliseconds; null: not measured yet. */
   rtt_ms: number | null;
 }
 
 /** Params of `peer.disconnect`. */
 export interface PeerDisconnectParams {
-  /** An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too. */
+  /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
   endpoint_id: string;
-  /** Also drop what we remember about it. Default: false. */
+  /** true: also delete the stored addresses of the peer. Default: false. */
   forget?: boolean;
 }
 
-/** The peer is not connected any more. */
+/** The connections to the peer are closed. */
 export interface PeerDisconnectResult {
-  /** There was a connection to close. */
+  /** true: the peer was connected; false: there was nothing to close. */
   was_connected: boolean;
 }
 
-/** A source delivered something new; who is at a rendezvous address is learnt in the handshake. */
+/** A discovery source has found addresses of a peer, or a possible member of a topic. The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done. */
 export interface PeerFoundEvent {
   type: "discovery.peer_found";
-  /** null: not known yet. */
+  /** Endpoint id of the peer; null if only its address is known, as its id is learnt when it is dialled. */
   endpoint_id: string | null;
-  /** Who found it. */
+  /** The source that found it; `rendezvous`: the search for members of a topic. */
   source: "dht" | "dns" | "local" | "pkarr" | "provider" | "rendezvous";
-  /** Where to dial. */
+  /** Addresses at which it may be dialled, as `host:port`. */
   addresses: Array<string>;
-  /** Relays to dial through. */
+  /** URLs of the relays through which it may be dialled. */
   relay_urls: Array<string>;
-  /** The topic that was searched for. */
+  /** The topic whose members were searched for; null for a search by endpoint id. */
   topic_id: string | null;
-  /** The request that asked for it. */
+  /** `id` of the `discovery.resolve` request that asked for it; null if the node searched by itself. */
   request_id: string | number | null;
 }
 
 /** Connected peers. */
 export interface PeerHealth {
-  /** Peers with a live connection. */
+  /** Number of connected peers. */
   connected: number;
-  /** Of these without a relay. */
+  /** How many of them are reached directly. */
   direct: number;
-  /** Of these by a relay. */
+  /** How many of them are reached through a relay. */
   relay: number;
-  /** `max_peers`. */
+  /** Maximum number of connected peers, `max_peers` in the configuration. */
   max: number;
 }
 
-/** One peer. */
+/** One peer that this node knows. */
 export interface PeerInfo {
-  /** An endpoint id. */
+  /** Endpoint id of the peer. */
   endpoint_id: string;
-  /** `connected` means an authenticated live connection. */
+  /** `connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: known, but not connected. `blocked`: refused, by `peer.set` or by a ban. */
   state: "blocked" | "connected" | "connecting" | "disconnected";
-  /** How we learnt of it. */
+  /** How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`. */
   origins: Array<"bootstrap" | "dht" | "dns" | "gossip" | "inbound" | "local" | "pkarr" | "provider" | "rendezvous" | "ticket">;
-  /** How datagrams travel; null when not connected. */
+  /** `direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected. */
   path: "direct" | "relay" | null;
-  /** Address in use. */
+  /** Address of the peer, as `host:port`; null if it is not connected or reached through a relay. */
   address: string | null;
-  /** Smoothed round trip time. */
+  /** Smoothed round-trip time in milliseconds; null: not connected or not measured yet. */
   rtt_ms: number | null;
-  /** Topics in which it is our neighbour. */
+  /** Topics in which the peer is a gossip neighbour of this node. */
   topics: Array<string>;
-  /** Unix time of the connection. */
+  /** Unix time in milliseconds when the peer connected; null: not connected. */
   connected_ms: number | null;
-  /** Unix time of the next dial. */
+  /** Unix time in milliseconds before which the peer is not dialled again; null: no pause after a failure. */
   retry_at_ms: number | null;
-  /** Error kind of the last failure. */
+  /** Error kind of the last failed connection attempt; null after a success. */
   last_error: string | null;
-  /** It told that it is a sidecar too. */
+  /** true: the peer runs kukuri-sidecar too. false: another iroh program, or not known yet. */
   is_sidecar: boolean;
-  /** What we think of it, `weight` included: up to 8 for time and messages, less for `faults`, which fade; below -50 it is banned. */
+  /** How well the peer behaves, plus `weight`. A stranger has 0, long connections and new messages add up to 8, and `faults` subtract; these fade with time. Below -50 the peer is banned. */
   score: number;
-  /** Rules it broke, and how often: `flood` (seconds above its rate), `malformed` (frames), `false_promises` (messages). */
+  /** How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver). */
   faults: Record<string, number>;
-  /** Unix time until which it is refused for its conduct. */
+  /** Unix time in milliseconds until which the peer is refused because of its faults; null: not banned. */
   banned_until_ms: number | null;
-  /** Never evicted. */
+  /** Setting of `peer.set`: never disconnect the peer to make room for others. */
   pinned: boolean;
-  /** The application's opinion, -100 to 100. */
+  /** Setting of `peer.set`, from -100 to 100; included in `score`. */
   weight: number;
 }
 
-/** Params of `peer.list`; filters combine. */
+/** Params of `peer.list`. A peer must match all filters that are set. */
 export interface PeerListParams {
-  /** Only peers learnt this way. Default: null. */
+  /** Only peers that this node learnt of in this way, see `origins` in the result. Default: null. */
   origin?: "bootstrap" | "dht" | "dns" | "gossip" | "inbound" | "local" | "pkarr" | "provider" | "rendezvous" | "ticket" | null;
   /** Only peers in this state. Default: null. */
   state?: "blocked" | "connected" | "connecting" | "disconnected" | null;
-  /** Only neighbours in this topic. Default: null. */
+  /** Only gossip neighbours in this topic. Default: null. */
   topic_id?: string | null;
   /** Only this peer. Default: null. */
   endpoint_id?: string | null;
-  /** Entries per page. Default: 64. */
+  /** Maximum number of entries per page. Default: 64. */
   limit?: number;
-  /** `cursor` of the page before; null for the first page, null at the end. Default: null. */
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. Default: null. */
   cursor?: string | null;
 }
 
 /** One page of peers, ordered by endpoint id. */
 export interface PeerListResult {
-  /** The page. */
+  /** The peers of this page. */
   peers: Array<PeerInfo>;
-  /** `cursor` of the page before; null for the first page, null at the end. */
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. */
   cursor: string | null;
 }
 
-/** Params of `peer.set`; what is left out stays as it is. */
+/** Params of `peer.set`. Settings that are null or left out keep their value. */
 export interface PeerSetParams {
-  /** An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too. */
+  /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
   endpoint_id: string;
-  /** Refuse it, disconnect it, dial it no more. Default: null. */
+  /** true: disconnect the peer and refuse every connection with it. false: allow it again, and end a ban. Default: null. */
   blocked?: boolean | null;
-  /** Never evict it, neither from the connections nor as a neighbour. Default: null. */
+  /** true: never disconnect the peer to make room for others, keep it as gossip neighbour, and never ban it. Also ends a ban. Default: null. */
   pinned?: boolean | null;
-  /** Added to its score. Default: null. */
+  /** How much the application values the peer. It is added to its `score`: the peers with the lowest score are disconnected first when `max_peers` is reached. Default: null. */
   weight?: number | null;
 }
 
-/** The application's opinion of the peer from now on. */
+/** All settings of the peer, as they are now. */
 export interface PeerSetResult {
-  /** No connection at all. */
+  /** true: every connection with the peer is refused. */
   blocked: boolean;
-  /** Never evicted. */
+  /** true: the peer is never disconnected to make room for others. */
   pinned: boolean;
-  /** Added to its score, -100 to 100. */
+  /** Added to the `score` of the peer; 0: neutral. */
   weight: number;
 }
 
-/** A peer's connection state or path changed. */
+/** A peer was connected or disconnected, is being dialled, or is now reached in another way. At most one such event is sent per peer and second, with the latest state. */
 export interface PeerStateEvent {
   type: "peer.state";
-  /** An endpoint id. */
+  /** Endpoint id of the peer. */
   endpoint_id: string;
-  /** `connected`: an authenticated live connection. */
+  /** `connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: no connection. */
   state: "connected" | "connecting" | "disconnected";
-  /** How datagrams travel. */
+  /** `direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected. */
   path: "direct" | "relay" | null;
-  /** Smoothed round trip time. */
+  /** Smoothed round-trip time in milliseconds; null: not connected or not measured yet. */
   rtt_ms: number | null;
-  /** An error kind or a close reason. */
+  /** Why the peer is disconnected: the error kind of a failed dial, or `closed` (by the peer), `idle` (it stopped answering), `reset` (it was restarted) or `local` (closed by this node). Otherwise null. */
   reason: string | null;
 }
 
-/** The process lives. */
+/** The process responds. */
 export interface PingResult {
-  /** Since the process started. */
+  /** Milliseconds since the process started. */
   uptime_ms: number;
-  /** Worst delay of the event loop in the last seconds; 0 before `initialize`. */
+  /** Longest delay of the event loop in the last seconds, in milliseconds; 0 before `initialize`. A high value means that the machine or the process is overloaded. */
   loop_lag_ms: number;
 }
 
-/** Endpoint records at pkarr relays, by HTTPS. */
+/** Pkarr relays: HTTPS servers that store the signed addresses of endpoints. */
 export interface PkarrConfig {
-  /** URLs; all are asked, all are written to. */
+  /** URLs of the pkarr relays. All of them are asked for peers, and this node publishes its addresses at all of them. */
   relays?: Array<string>;
-  /** our record; ± 10 %; iroh's five minutes. Default: 300000. */
+  /** Interval at which this node publishes its addresses there again, in milliseconds ± 10 %; the default is that of iroh. Default: 300000. */
   republish_interval_ms?: number;
-  /** of one request. Default: 10000. */
+  /** Time limit of one request, in milliseconds. Default: 10000. */
   timeout_ms?: number;
 }
 
-/** What we disclose, by what the running services say and have sent. */
+/** What this node discloses about itself, to whom and for how long. */
 export interface PrivacyDescribeResult {
-  /** One row per sink. */
+  /** The records that this node publishes, one entry per place. */
   published: Array<PublishedRecord>;
-  /** Who else sees what, one sentence each. */
+  /** What others can observe besides the published records, one English sentence each. */
   observable: Array<string>;
-  /** The joined topics. */
+  /** All joined topics. */
   topics: Array<TopicDisclosure>;
-  /** How to take it back. */
+  /** How published data disappears again, as English text. */
   withdraw: string;
 }
 
-/** This process. */
+/** The sidecar process. */
 export interface ProcessFigures {
-  /** Resident memory; null except on Linux: elsewhere Python knows its peak only. */
+  /** Resident memory in bytes; null except on Linux. */
   rss_bytes: number | null;
-  /** Processor time used, all threads. */
+  /** Processor time used by all threads, in milliseconds. */
   cpu_ms: number;
-  /** Open file descriptors; null on Windows, which has none. */
+  /** Open file descriptors; null on Windows. */
   open_fds: number | null;
   /** Tasks on the event loop. */
   tasks: number;
-  /** How late the event loop was, 99 of 100 times in the last 5 minutes, at most. */
+  /** 99th percentile of the delay of the event loop over the last 5 minutes, in milliseconds. */
   loop_lag_p99_ms: number;
 }
 
 /** Params of `provider.register`. */
 export interface ProviderRegisterParams {
-  /** The provider's name. */
+  /** Name of the provider, chosen by the application. */
   name: string;
-  /** What it can be asked. `resolve`: where is an endpoint · `publish`: keep our ticket for others · `rendezvous`: who else is in a topic · `admission`: may a stranger come in. */
+  /** The questions that it answers. `resolve`: at which addresses is an endpoint? `publish`: store the ticket of this node, and give it to others who ask for its endpoint id. `rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?. */
   kinds: Array<"admission" | "publish" | "rendezvous" | "resolve">;
 }
 
-/** Questions come as `provider.request` events from now on. */
+/** The provider is registered; it receives questions as `provider.request` events. */
 export interface ProviderRegisterResult {
-  /** One of the same name was there; what it still owed is asked again. */
+  /** true: a provider of the same name was replaced. Its open questions are asked again. */
   replaced: boolean;
 }
 
-/** A provider of the host is asked something: answer by `provider.respond`. */
+/** A question to a provider that the application has registered. Answer it with `provider.respond`. */
 export interface ProviderRequestEvent {
   type: "provider.request";
-  /** Number of the question. */
+  /** Number of the question, for `provider.respond`. */
   request_id: number;
-  /** Name of the provider that is asked. */
+  /** Name of the provider. */
   provider: string;
-  /** What is asked. */
+  /** `resolve`: find addresses of `endpoint_id`. `publish`: store `ticket`. `rendezvous`: find members of `topic_id`. `admission`: decide whether `endpoint_id` may connect. */
   kind: "admission" | "publish" | "rendezvous" | "resolve";
-  /** `resolve`: whose addresses are wanted; `admission`: who wants to come in; otherwise our own id. */
+  /** For `resolve`: the endpoint to find. For `admission`: the peer that wants to connect. Otherwise: this node. */
   endpoint_id: string;
-  /** `rendezvous`: whose members are wanted. */
+  /** For `rendezvous`: the topic whose members are wanted. Otherwise null. */
   topic_id: string | null;
-  /** `publish`: what to hand out to whoever asks for our id; `rendezvous`: what to hand out to other members; `admission`: where the peer comes from. null: nothing may be said of us. */
+  /** For `publish`: the ticket of this node, for everybody who asks for its id. For `rendezvous`: the same, for other members of the topic. For `admission`: id and address of the peer. null: for `resolve`, or if `publish.provider` permits no address; then delete a stored ticket. */
   ticket: string | null;
-  /** How long an answer is waited for. */
+  /** Milliseconds until the question expires. */
   timeout_ms: number;
 }
 
 /** Params of `provider.respond`. */
 export interface ProviderRespondParams {
-  /** As in the `provider.request` event. */
+  /** `request_id` of the `provider.request` event. */
   request_id: number;
-  /** Peers with IP addresses, as tickets or `<id>@host:port`. For `resolve` those of the endpoint asked for, for `rendezvous` members of the topic, otherwise none. Default: []. */
+  /** The peers found, as tickets or `<id>@host:port` with IP addresses, not host names. For `resolve`: the endpoint in question. For `rendezvous`: members of the topic. For `publish` and `admission`: leave it empty. Default: []. */
   items?: Array<string>;
-  /** false: more answers to the same question follow. Default: true. */
+  /** true: this is the last answer to the question. false: more answers follow. Default: true. */
   done?: boolean;
-  /** Why the question cannot be answered, for the log; it counts as `refused`. To `admission` it means no. Default: null. */
+  /** Why the question cannot be answered, for the log; the provider counts as failed with `refused`. For `admission`: refuse the peer. Default: null. */
   error?: string | null;
 }
 
 /** The answer was valid. */
 export interface ProviderRespondResult {
-  /** false: the question is over, by time or by others' answers; stop working on it. */
+  /** false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it. */
   taken: boolean;
 }
 
 /** Params of `provider.unregister`. */
 export interface ProviderUnregisterParams {
-  /** The provider's name. */
+  /** Name of the provider, chosen by the application. */
   name: string;
 }
 
-/** The provider is asked nothing any more. */
+/** The provider receives no more questions. */
 export interface ProviderUnregisterResult {
-  /** There was one of this name. */
+  /** true: a provider of this name was registered. */
   was_registered: boolean;
 }
 
-/** What our records say of us. */
+/** Which addresses this node publishes in which place, so that others can find it by its endpoint id. */
 export interface PublishConfig {
-  /** at pkarr relays, which feed DNS; auto: as in the DHT. Default: "auto". */
+  /** At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses. Default: "auto". */
   dns_pkarr?: "all" | "auto" | "direct" | "none" | "relay";
-  /** in the DHT; auto: relay URLs while a relay is in use, else direct addresses. Default: "auto". */
+  /** In the DHT; same values as `publish.dns_pkarr`. Default: "auto". */
   dht?: "all" | "auto" | "direct" | "none" | "relay";
-  /** the same for the local network. Default: "all". */
+  /** On the local network; same values as `publish.dns_pkarr`. Default: "all". */
   local?: "all" | "auto" | "direct" | "none" | "relay";
-  /** to providers of the host and plugins that keep our ticket; auto as above. Default: "auto". */
+  /** At registered providers and plugins of the kind `publish`; same values as `publish.dns_pkarr`. Default: "auto". */
   provider?: "all" | "auto" | "direct" | "none" | "relay";
-  /** DNS TTL in our records, as iroh's. Default: 30. */
+  /** How long DNS servers may cache the published addresses, in seconds; the default is that of iroh. Default: 30. */
   record_ttl_s?: number;
 }
 
-/** Our record was published in a sink, or could not be. */
+/** The addresses of this node were published so that others can find it, or this has failed. */
 export interface PublishedEvent {
   type: "discovery.published";
-  /** Where. */
+  /** Where: `dht` (Mainline DHT), `pkarr` (pkarr relays), `local` (local network) or `provider` (registered providers). */
   sink: "dht" | "local" | "pkarr" | "provider";
-  /** It is there. */
+  /** true: the record is stored there. */
   ok: boolean;
-  /** Error kind of the failure. */
+  /** Error kind of the failure; null after a success. */
   error: string | null;
-  /** Unix time of the next publication. */
+  /** Unix time in milliseconds of the next publication; null if none is scheduled. */
   next_at_ms: number | null;
 }
 
-/** What one sink knows of us. */
+/** What this node has published in one place. */
 export interface PublishedRecord {
-  /** Where. */
+  /** The place, as in `discovery.publish`. */
   sink: "dht" | "local" | "pkarr" | "provider";
-  /** As configured (`publish.*`). */
+  /** The configured policy, see `publish.*` in the configuration. */
   policy: "all" | "auto" | "direct" | "none" | "relay";
-  /** What it comes to right now; never `auto`. */
+  /** What the policy permits at the moment, with `auto` resolved to one of the other values. */
   effective: "all" | "auto" | "direct" | "none" | "relay";
-  /** What was sent the last time: `endpoint_id`, addresses, relay URLs. */
+  /** Content of the record that was sent last: `endpoint_id`, then addresses and relay URLs. */
   data: Array<string>;
-  /** Who can read it, for a person. */
+  /** Who can read the record, as English text. */
   visible_to: string;
-  /** How long after the last sending; null: as long as others like. */
+  /** How long the record stays readable after it was last sent, in milliseconds; null: unknown, the receivers decide. */
   kept_ms: number | null;
-  /** Unix time; null: nothing was sent yet. */
+  /** Unix time in milliseconds when the record was last sent; null: not yet. */
   last_sent_ms: number | null;
 }
 
-/** iroh relays, which carry datagrams where no direct way leads. */
+/** iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly. */
 export interface RelayConfig {
-  /** fallback: where no direct way answers soon, until one is found through both routers; prefer: the other way round; only: no other way, no address of ours told to anybody, no DHT and no local network. Default: "fallback". */
+  /** `fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays. Default: "fallback". */
   mode?: "disabled" | "fallback" | "only" | "prefer";
-  /** our relays; others find us at the nearest of them. Default: []. */
+  /** URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Default: []. */
   urls?: Array<string>;
-  /** what our relays want of their clients, if they do. Default: null. */
+  /** Access token for your relays, if they require one. Default: null. */
   token?: string | null;
 }
 
-/** Finding members of a topic by its name. */
+/** How members of a topic find each other without knowing a peer. */
 export interface RendezvousConfig {
-  /** default for topic.join; [] for none. */
+  /** Default of `rendezvous.schemes` in `topic.join`: `announce` and `tracker` use the DHT, `provider` the registered providers. Empty: no search. */
   schemes?: Array<"announce" | "provider" | "tracker">;
 }
 
-/** Finding the members of topics. */
+/** Search for members of topics that are not known yet. */
 export interface RendezvousFigures {
-  /** Searches for members. */
+  /** Searches started. */
   lookups: number;
-  /** Addresses and ids found that were worth a try. */
+  /** Possible members found: addresses or endpoint ids. */
   candidates: number;
-  /** Candidates that answered, or were known to be there. */
+  /** Possible members that could be contacted, or that were found by endpoint id. */
   meetings: number;
-  /** Times that we left word where we are. */
+  /** Successful publications of this node as a member of a topic. */
   announces: number;
-  /** Times that a part of a topic was found that did not know of ours. */
+  /** Times that a topic had split into separate groups of members and another group was found again. */
   merges: number;
 }
 
-/** How to find who is in a topic. */
+/** How members of a topic find each other without knowing a peer. */
 export interface RendezvousParams {
-  /** `announce`: addresses in the Mainline DHT · `tracker`: ids in it, as distributed-topic-tracker does (derive `sha512`) · `provider`: whoever registered for it. [] for none, null: the configured ones. Default: null. */
+  /** `announce`: members publish their IP addresses in the Mainline DHT. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration. Default: null. */
   schemes?: Array<"announce" | "provider" | "tracker"> | null;
-  /** Only who knows the same secret is found, standard base64. Default: null. */
+  /** Find only members that use the same secret, in standard base64. null: everybody who knows the topic. Default: null. */
   secret_b64?: string | null;
 }
 
-/** An address that was found. */
+/** One address at which the endpoint may be reachable. */
 export interface ResolvedAddress {
   /** `host:port`, IPv6 in brackets. */
   address: string;
-  /** Who named it. */
+  /** The sources that reported this address. */
   sources: Array<"dht" | "dns" | "local" | "pkarr" | "provider">;
 }
 
-/** The host's side. */
+/** Communication between the application and the sidecar. */
 export interface RpcFigures {
-  /** Requests and notifications of the host. */
+  /** Requests and notifications received from the application. */
   requests: number;
-  /** Requests answered by an error. */
+  /** Requests answered with an error. */
   errors: number;
-  /** Events handed to the host, `lagged` not counted. */
+  /** Events sent to the application, without `lagged`. */
   events: number;
-  /** Events lost because the host read too slowly. */
+  /** Events lost because the application read too slowly. */
   lagged: number;
-  /** What waits to be read by the host. */
+  /** Bytes that wait until the application reads them. */
   queue_bytes: number;
 }
 
 /** Params of `shutdown`. */
 export interface ShutdownParams {
-  /** Time to leave in good order. Default: 2000. */
+  /** Time limit in milliseconds for leaving topics and closing connections. Default: 2000. */
   deadline_ms?: number;
 }
 
-/** How the end went; the process exits 0 after this answer. */
+/** How the node has stopped. The process exits with code 0 after this answer. */
 export interface ShutdownResult {
-  /** Everything was closed before the deadline. */
+  /** true: everything that was on its way to peers has arrived. false: some of it was given up at the deadline. */
   graceful: boolean;
-  /** Topics left with a goodbye. */
+  /** Number of topics that were left. */
   left_topics: number;
-  /** Connections closed. */
+  /** Number of connections that were closed. */
   closed_connections: number;
-  /** Published messages that found no neighbour. */
+  /** Number of queued messages that were never sent, because their topic had no neighbour. */
   unsent_messages: number;
 }
 
-/** What became of our record in one sink. */
+/** Result of the publication in one place. */
 export interface SinkResult {
-  /** Where. */
+  /** The place, as in the params. */
   sink: "dht" | "local" | "pkarr" | "provider";
-  /** It is there. */
+  /** true: the record is stored there. */
   ok: boolean;
-  /** Places that keep it. */
+  /** Number of DHT nodes, relays, networks or providers that store the record. */
   stored: number;
-  /** Error kind; `no_addresses`: there is nothing that may be published. */
+  /** Error kind if the publication failed. `offline`: this place is disabled or unreachable. `no_addresses`: this node has no address that `publish.*` allows to publish. */
   error: string | null;
-  /** Unix time of the next publication; null when none is planned. */
+  /** Unix time in milliseconds of the next automatic publication; null if none is scheduled. */
   next_at_ms: number | null;
 }
 
-/** A way to find endpoints came into another state. */
+/** The health of a discovery source has changed. */
 export interface SourceChangedEvent {
   type: "discovery.source";
-  /** Which one. */
+  /** The source: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays) or `local` (local network). */
   source: "dht" | "dns" | "local" | "pkarr";
-  /** As of the component in `health.get`. */
+  /** Its new state, as in `health.get`. */
   state: "degraded" | "disabled" | "failed" | "idle" | "ok" | "starting";
-  /** English text for a person. */
+  /** Explanation, as English text. */
   detail: string;
-  /** Error kind, while something is wrong. */
+  /** Error kind while there is a problem, otherwise null. */
   last_error: string | null;
 }
 
-/** How one topic's members find each other. */
+/** How members of one topic can find this node. */
 export interface TopicDisclosure {
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Schemes at work right now. */
+  /** The rendezvous schemes in use, see `rendezvous.schemes` of `topic.join`. */
   rendezvous: Array<"announce" | "provider" | "tracker">;
 }
 
-/** Topics by state. */
+/** Number of topics in each state. */
 export interface TopicHealth {
-  /** With at least one neighbour. */
+  /** Topics with at least one neighbour. */
   joined: number;
-  /** In their first attempt. */
+  /** Topics that are looking for their first neighbour. */
   joining: number;
-  /** Without a neighbour; attempts go on. */
+  /** Topics without a neighbour; the search continues. */
   isolated: number;
-  /** Kept, but not joined. */
+  /** Topics left with `forget: false`. */
   paused: number;
 }
 
 /** One topic. */
 export interface TopicInfo {
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Name given in `topic.join`. */
+  /** The name given to `topic.join`; null if it was joined by id. */
   name: string | null;
-  /** `joined` means at least one neighbour. */
+  /** `joining`: looking for the first neighbour. `joined`: there is at least one neighbour. `isolated`: no neighbour at the moment; the search continues. `paused`: left with `forget: false`. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** Effective mode. */
+  /** The mode in use, see `topic.join`. */
   mode: "auto" | "raw" | "signed";
-  /** How the neighbours are reached. */
+  /** How the neighbours are connected: all `direct`, all through a `relay`, or `mixed`. null: no neighbour. */
   path: "direct" | "mixed" | "relay" | null;
-  /** Gossip neighbours. */
+  /** Endpoint ids of the gossip neighbours: the members that this node exchanges messages with directly. */
   neighbors: Array<string>;
-  /** Members we know of. */
+  /** Number of peers that this node can try as neighbours. */
   known_peers: number;
-  /** Bootstrap peers that never answered. */
+  /** Bootstrap peers that are not connected. */
   missing_bootstrap: Array<string>;
-  /** Joined again after a restart. */
+  /** true: the topic is joined again after a restart. */
   remember: boolean;
-  /** Largest payload `topic.publish` takes. */
+  /** Maximum size of a payload for `topic.publish`, in bytes. */
   max_payload_bytes: number;
-  /** Attempts so far. */
+  /** Number of attempts to find a neighbour since the topic was joined. */
   join_attempts: number;
-  /** Unix time of the next attempt. */
+  /** Unix time in milliseconds of the next attempt; null: none is scheduled, or one is under way. */
   next_attempt_at_ms: number | null;
-  /** Unix time of the last message. */
+  /** Unix time in milliseconds of the last received message; null: none yet. */
   last_received_ms: number | null;
-  /** Messages delivered. */
+  /** Number of messages delivered to the application. */
   messages_in: number;
-  /** Messages published. */
+  /** Number of messages sent by the application. */
   messages_out: number;
-  /** Messages refused. */
+  /** Number of messages that were rejected, see the event `topic.invalid`. */
   invalid: number;
-  /** Events of this topic the host was too slow for. */
+  /** Number of events of this topic that were lost because the application read too slowly. */
   lagged: number;
-  /** Error kind of the last failure. */
+  /** Error kind of the last failure to reach a member; null after a success. */
   last_error: string | null;
 }
 
-/** Messages were refused: told for the first and every 100th of the topic. */
+/** Messages of a topic were rejected. Sent for the first and then for every 100th rejected message. */
 export interface TopicInvalidEvent {
   type: "topic.invalid";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** Refused messages of the topic so far. */
+  /** Number of messages rejected in this topic so far. */
   count: number;
-  /** Of this one: `unsigned`, `malformed`, `expired`, `from_the_future`, `replayed`, `bad_signature` or `too_many`. */
+  /** Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature` or `too_many` (its author sends more than 50 per second). */
   reason: string;
-  /** The neighbour who handed it to us. */
+  /** The neighbour that passed it on; it need not be the author. */
   delivered_from: string;
 }
 
-/** Params of `topic.join`; exactly one of `topic` and `topic_id`. */
+/** Params of `topic.join`. Give exactly one of `topic` and `topic_id`. */
 export interface TopicJoinParams {
-  /** A name of 1 to 256 bytes UTF-8; `derive` makes an id of it. Default: null. */
+  /** Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic; upper and lower case differ. Default: null. */
   topic?: string | null;
-  /** `blake3` of the name · `kukuri_hint`: blake3("hint/" + name) · `sha512`: the first 32 bytes (distributed-topic-tracker). Default: "blake3". */
+  /** How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. Default: "blake3". */
   derive?: "blake3" | "kukuri_hint" | "sha512";
-  /** The 32 bytes themselves. Default: null. */
+  /** The topic id itself, instead of a name. Default: null. */
   topic_id?: string | null;
-  /** Peers to start with. Default: []. */
+  /** Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members. Default: []. */
   bootstrap?: Array<string>;
-  /** `raw`: bytes as they are · `auto`: publish raw, verify and unwrap envelopes · `signed`: only valid envelopes. null: the configured default. Fixed while joined. Default: null. */
+  /** `raw`: messages are plain bytes. `auto`: send plain bytes, but verify signed messages of others. `signed`: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined. Default: null. */
   mode?: "auto" | "raw" | "signed" | null;
-  /** Equal in the whole swarm. null: the configured default. Fixed while joined. Default: null. */
+  /** Maximum size of a message on the wire; all members must use the same value. null: `gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined. Default: null. */
   max_message_bytes?: number | null;
-  /** Join again after a restart, with the same rendezvous and its secret; null: as it was, false at first. Default: null. */
+  /** true: join the topic again after a restart, with the same `rendezvous`. null: keep the setting, which is false for a new topic. Default: null. */
   remember?: boolean | null;
-  /** How to find members by the topic's name; null: as it was, at first the configured schemes. Another one replaces it as a whole. Default: null. */
+  /** How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole. Default: null. */
   rendezvous?: RendezvousParams | null;
 }
 
-/** The topic is joined or being joined; progress comes as `topic.state` events. */
+/** The topic is being joined. `topic.state` events report when the first neighbour is found. */
 export interface TopicJoinResult {
-  /** A topic id. */
+  /** Id of the topic, for all other calls. */
   topic_id: string;
-  /** State right now. */
+  /** State at this moment, see `topic.list`. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** Effective mode. */
+  /** The mode in use. */
   mode: "auto" | "raw" | "signed";
-  /** Largest payload `topic.publish` takes. */
+  /** Maximum size of a payload for `topic.publish`, in bytes. */
   max_payload_bytes: number;
-  /** false: the topic was joined already. */
+  /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
 }
 
 /** Params of `topic.leave`. */
 export interface TopicLeaveParams {
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** false: keep the topic as `paused`; `topic.join` takes it up again. Default: true. */
+  /** true: leave the topic for good. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
   forget?: boolean;
 }
 
-/** We are not in the topic any more. */
+/** The topic is no longer joined. */
 export interface TopicLeaveResult {
-  /** `left` or `paused`. */
+  /** `left` or, with `forget: false`, `paused`. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
 }
 
 /** Params of `topic.list`. */
 export interface TopicListParams {
-  /** Only these; null: all. Default: null. */
+  /** Only these topics; null: all. Default: null. */
   topic_ids?: Array<string> | null;
-  /** Entries per page. Default: 64. */
+  /** Maximum number of entries per page. Default: 64. */
   limit?: number;
-  /** `cursor` of the page before; null for the first page, null at the end. Default: null. */
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. Default: null. */
   cursor?: string | null;
 }
 
 /** One page of topics, ordered by topic id. */
 export interface TopicListResult {
-  /** The page. */
+  /** The topics of this page. */
   topics: Array<TopicInfo>;
-  /** `cursor` of the page before; null for the first page, null at the end. */
+  /** Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages. */
   cursor: string | null;
 }
 
-/** A message, once. Order is kept per neighbour; per author only in `signed` mode. There a message waits up to 200 ms for an earlier one of its author. A jump of `author_seq` within one `author_session` means that the messages between are lost, or late: they still come when they arrive. */
+/** A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or late; late ones are still delivered. */
 export interface TopicMessageEvent {
   type: "topic.message";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** A message id. */
+  /** Id of the message, the same for all members. */
   message_id: string;
-  /** The payload, standard base64 with padding. */
+  /** The message, in standard base64 with padding. */
   payload_b64: string;
-  /** The neighbour who handed it to us. */
+  /** The neighbour that passed the message on; it need not be the author. */
   delivered_from: string;
-  /** How far it was sent. */
+  /** `swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender. */
   scope: "neighbors" | "swarm";
-  /** Hops it came; null for scope `neighbors`. */
+  /** Number of peers that have passed the message on before it arrived; null for scope `neighbors`. */
   round: number | null;
-  /** Signer of the envelope, when verified. */
+  /** Endpoint id of the author, proven by a signature; null if the message is not signed. */
   author: string | null;
-  /** A signature was checked. */
+  /** true: the message was signed, and the signature is valid. */
   verified: boolean;
-  /** Random number of the author's process, when verified. */
+  /** Random number that the author's process has chosen at its start; null if the message is not signed. */
   author_session: number | null;
-  /** The author's own count in this topic and session, from 1 without gaps. */
+  /** Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed. */
   author_seq: number | null;
 }
 
 /** Params of `topic.publish`. */
 export interface TopicPublishParams {
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** The payload, standard base64 with padding. */
+  /** The message, in standard base64 with padding. */
   payload_b64: string;
-  /** Everybody, or direct neighbours only. Default: "swarm". */
+  /** `swarm`: to all members. `neighbors`: only to the direct neighbours of this node. Default: "swarm". */
   scope?: "neighbors" | "swarm";
-  /** Without neighbours: fail, or wait for the first one. Default: "error". */
+  /** What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message in memory until there is one; at most 64 per topic. Default: "error". */
   if_isolated?: "error" | "queue";
-  /** How long a queued message waits; a signed one 90 s at most, as signatures expire. Default: 30000. */
+  /** How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. Default: 30000. */
   queue_ttl_ms?: number;
-  /** A `topic.published` event follows. Default: false. */
+  /** true: report by a `topic.published` event whether neighbours have received the message. Default: false. */
   confirm?: boolean;
 }
 
-/** What became of the message so far, and nothing more. */
+/** What has happened to the message so far. */
 export interface TopicPublishResult {
-  /** A message id. */
+  /** Id of the message, the same for all members. `topic.published` events refer to it. */
   message_id: string;
-  /** `accepted`: handed to `neighbors` > 0 neighbours; `queued`: waits for one. */
+  /** `accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour. */
   state: "accepted" | "queued";
-  /** Neighbours it was handed to. */
+  /** Number of neighbours that the message was handed to. */
   neighbors: number;
 }
 
-/** Fate of a message published with `confirm`, or of a queued one. */
+/** Whether neighbours have received a message that was published with `confirm`, or that was queued. */
 export interface TopicPublishedEvent {
   type: "topic.published";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** A message id. */
+  /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: acknowledged by at least min(2, n) neighbours. */
+  /** `acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent. */
   state: "acked" | "expired" | "failed";
-  /** Neighbours that acknowledged it. */
+  /** Number of neighbours that have acknowledged it. */
   acked_by: number;
 }
 
-/** A topic changed its state. */
+/** The state of a topic or its number of neighbours has changed. At most one such event is sent per topic and second, with the latest state. */
 export interface TopicStateEvent {
   type: "topic.state";
-  /** A topic id. */
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** `joined` means at least one neighbour. */
+  /** `joining`: looking for the first neighbour. `joined`: there is at least one neighbour. `isolated`: no neighbour at the moment; the search continues. `paused` and `left`: after `topic.leave`. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
-  /** Gossip neighbours. */
+  /** Number of gossip neighbours. */
   neighbors: number;
-  /** Unix time of the next attempt. */
+  /** Unix time in milliseconds of the next attempt to find a neighbour; null: none is scheduled, or one is under way. */
   next_attempt_at_ms: number | null;
-  /** An error kind or a close reason. */
+  /** Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed. */
   reason: string | null;
 }
 
-/** The params of an `event` notification. Ignore types you do not know. */
+/** Params of an `event` notification. Ignore events of an unknown `type`. */
 export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent);
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {
-  /** Open the profile and start the node. */
+  /** Start the node. Most other methods work only after this. */
   "initialize": { params: InitializeParams; result: InitializeResult };
-  /** Leave topics, close connections, stop; the process exits 0 after the answer is written. */
+  /** Stop the node and end the process. */
   "shutdown": { params: ShutdownParams; result: ShutdownResult };
-  /** Watchdog: served at any time, ahead of waiting requests. */
+  /** Check that the process responds. It is answered at any time, ahead of all waiting requests. */
   "ping": { params: NoParams; result: PingResult };
-  /** Return this OpenRPC document, the same as `rpc-schema/openrpc.json` and `kukuri-sidecar --openrpc`. */
+  /** Return the OpenRPC document of this API. */
   "rpc.discover": { params: NoParams; result: Record<string, unknown> };
-  /** Stream events as `event` notifications; at most 8 subscriptions. */
+  /** Receive events as `event` notifications. At most 8 subscriptions can exist. */
   "events.subscribe": { params: EventsSubscribeParams; result: EventsSubscribeResult };
-  /** End a subscription; no event of it follows the answer. */
+  /** End a subscription. None of its events is sent after this answer. */
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
-  /** Return the configuration in force, which layer each value comes from, and what is locked. */
+  /** Return the configuration in force, where each value comes from, and which fields are locked. */
   "config.get": { params: NoParams; result: ConfigGetResult };
-  /** Change the running configuration, atomically and without restart. */
+  /** Change the configuration of the running node, without a restart. */
   "config.set": { params: ConfigSetParams; result: ConfigSetResult };
-  /** Say who and where we are. */
+  /** Return identity, addresses and network state of this node. */
   "node.info": { params: NoParams; result: NodeInfoResult };
-  /** Return a string another user can paste. */
+  /** Return a ticket: a string by which others can connect to this node. */
   "node.ticket": { params: NodeTicketParams; result: NodeTicketResult };
-  /** Become another endpoint: a fresh key, at once and for good. */
+  /** Replace the node's key, and with it its endpoint id. This cannot be undone. */
   "identity.rotate": { params: IdentityRotateParams; result: IdentityRotateResult };
-  /** Find addresses of an endpoint id; all enabled sources race. */
+  /** Search for the current addresses of an endpoint, in all enabled sources at the same time. */
   "discovery.resolve": { params: DiscoveryResolveParams; result: DiscoveryResolveResult };
-  /** Publish our record now; it is otherwise published on change and on schedule. */
+  /** Publish this node's addresses now, so that others can find it by its endpoint id. */
   "discovery.publish": { params: DiscoveryPublishParams; result: DiscoveryPublishResult };
-  /** Say what the present configuration discloses, to whom and for how long. */
+  /** Describe what the node discloses about itself, to whom and for how long. */
   "privacy.describe": { params: NoParams; result: PrivacyDescribeResult };
-  /** Offer to answer questions of discovery: the host's own directory, beside all other sources. */
+  /** Register a discovery provider: the application itself answers questions about peers. */
   "provider.register": { params: ProviderRegisterParams; result: ProviderRegisterResult };
-  /** Answer a `provider.request`, at once or bit by bit. */
+  /** Answer a `provider.request` event, with one or several answers. */
   "provider.respond": { params: ProviderRespondParams; result: ProviderRespondResult };
-  /** Ask this provider nothing any more; what it still owes counts as `offline`. */
+  /** Remove a provider. Its open questions count as failed with `offline`. */
   "provider.unregister": { params: ProviderUnregisterParams; result: ProviderUnregisterResult };
-  /** Dial a peer and keep it. */
+  /** Connect to a peer, or return the existing connection. */
   "peer.connect": { params: PeerConnectParams; result: PeerConnectResult };
-  /** Close the connection; `forget` also drops what we remember about the peer. */
+  /** Close all connections to a peer. */
   "peer.disconnect": { params: PeerDisconnectParams; result: PeerDisconnectResult };
-  /** Tell the application's opinion of a peer: blocked, pinned, or how much it is worth. */
+  /** Block, pin or weight a peer. */
   "peer.set": { params: PeerSetParams; result: PeerSetResult };
-  /** List peers by origin, state, topic or id; filters combine. */
+  /** List the peers that this node knows, connected or not. */
   "peer.list": { params: PeerListParams; result: PeerListResult };
-  /** Join a topic, or extend a joined one. */
+  /** Join a topic, or change a topic that is already joined. */
   "topic.join": { params: TopicJoinParams; result: TopicJoinResult };
-  /** Say goodbye and stop; without `forget` the topic is only paused. */
+  /** Leave a topic, or pause it with `forget: false`. */
   "topic.leave": { params: TopicLeaveParams; result: TopicLeaveResult };
-  /** Send bytes to a joined topic. */
+  /** Send a message to a topic. */
   "topic.publish": { params: TopicPublishParams; result: TopicPublishResult };
-  /** List the joined and paused topics, or those in `topic_ids`; ids that are neither are left out. */
+  /** List the joined and paused topics. */
   "topic.list": { params: TopicListParams; result: TopicListResult };
-  /** Say how we are: is the DHT active, does DNS answer, are there peers, do messages flow. */
+  /** Report whether the node works: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
-  /** Return every counter and fill level; reading changes nothing. */
+  /** Return all counters, current values and usage of limits. */
   "metrics.get": { params: MetricsGetParams; result: MetricsGetResult };
-  /** Find out why peers are not found or connections are unstable: the first result is the likeliest cause. */
+  /** Find out why no peers are found or why connections fail. */
   "diagnostics.run": { params: DiagnosticsRunParams; result: DiagnosticsRunResult };
-  /** Return the last lines of the log ring (at most 1000 kept, repeats collapsed), newest last. */
+  /** Return the newest log lines. */
   "log.get": { params: LogGetParams; result: LogGetResult };
 }
 

@@ -6,45 +6,45 @@ from typing_extensions import Required, TypedDict, Unpack
 ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "limit_reached", "rate_limited"]
 
 class Address(TypedDict, total=False):
-    """One of our addresses."""
+    """One address of this node."""
     address: Required[str]
     """`host:port`, IPv6 in brackets."""
     source: Required[Literal["advertised", "dht_vote", "interface", "port_mapping", "relay"]]
-    """How we know it."""
+    """How the node knows it. `interface`: address of a network interface. `dht_vote`: public address that DHT nodes report. `port_mapping`: opened at the router. `advertised`: from `net.advertise`. `relay`: reported by a relay."""
 
 class AdmissionConfig(TypedDict, total=False):
-    """Who may come in by himself."""
+    """Conditions for unknown peers that connect to this node."""
     pow_bits: int
-    """proof of work that strangers need while three quarters of max_peers are connected; 0: none. Plain iroh nodes have none"""
+    """Bits of proof of work that the endpoint id of an unknown peer must have while at least 75 % of `max_peers` are connected. 0: none. Ordinary iroh nodes have no proof of work and are refused then; sidecars get one by `identity.rotate`."""
 
 class BandwidthConfig(TypedDict, total=False):
-    """Everything that UDP and relays carry for us, what we do for others included."""
+    """Limits for the whole network traffic of the node, including what it does for others."""
     up_bytes_per_s: int
-    """0: no cap; else at least 8192. Messages wait for their turn, publishes beyond it are refused with rate_limited"""
+    """Maximum upload in bytes per second, at least 8192; 0: no limit. Messages wait until they can be sent; if too many wait, `topic.publish` fails with `rate_limited`."""
     down_bytes_per_s: int
-    """0: no cap; else at least 8192. Peers that send more must wait"""
+    """Maximum download in bytes per second, at least 8192; 0: no limit. Peers that send more are slowed down."""
     adaptive: bool
-    """send a peer no more than its path carries: what keeps the swarm together first, then our own messages, then those of others"""
+    """Adapt to slow connections: send a peer no more than its connection carries. Control messages go first, then messages of this node, then those passed on for others."""
 
 class BandwidthFigures(TypedDict, total=False):
-    """All our datagrams, DHT included, over the last seconds; and what a lack of bandwidth has cost."""
+    """Network traffic over the last 5 seconds, and messages held back for lack of bandwidth."""
     up_bytes_per_s: Required[int]
-    """Sent."""
+    """Bytes sent per second."""
     down_bytes_per_s: Required[int]
-    """Received."""
+    """Bytes received per second."""
     delayed: Required[int]
-    """Messages to a peer that waited for their turn."""
+    """Messages that had to wait before they were sent to a neighbour."""
     shed: Required[int]
-    """Those of others that were dropped and announced instead."""
+    """Messages of others that were not passed on to a neighbour in full, only announced to it."""
 
 class BootstrapFigures(TypedDict, total=False):
-    """The peers that the configuration names."""
+    """The peers in `bootstrap_peers` of the configuration."""
     source: Required[Literal["bundle", "default", "env", "host", "user"]]
-    """The layer that `bootstrap_peers` comes from."""
+    """The configuration layer that sets `bootstrap_peers`, see `origins` of `config.get`."""
     dialed: Required[int]
-    """Of these the ones that we dialled or that are connected."""
+    """How many of them were dialled or are connected."""
     connected: Required[int]
-    """Of these the connected ones."""
+    """How many of them are connected."""
 
 class CancelParams(TypedDict, total=False):
     """Params of the notification `$/cancelRequest`."""
@@ -52,66 +52,77 @@ class CancelParams(TypedDict, total=False):
     """`id` of the request to cancel."""
 
 class CheckResult(TypedDict, total=False):
-    """What one check says."""
+    """Result of one check."""
     id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
-    """Which check."""
+    """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
-    """`skipped`: there is nothing to judge by."""
+    """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
     evidence: Required[str]
-    """What was seen. Only `topic.same_id` names something: the topics."""
+    """What was observed, as English text. It contains no addresses, ids or paths, except for the topic ids of `topic.same_id`."""
     advice_id: Required[str | None]
-    """Never changes its meaning."""
+    """Stable name of the advice, for translations; null if there is nothing to do."""
     advice: Required[str | None]
-    """English text for a person."""
+    """What the user can do, as English text; null if there is nothing to do."""
 
 class Client(TypedDict, total=False):
-    """The host, for the log."""
+    """The application that started the sidecar."""
     name: Required[str]
-    """Name of the host program."""
+    """Name of the application."""
     version: str
-    """Version of the host program."""
+    """Version of the application."""
 
 class Component(TypedDict, total=False):
-    """One part of the sidecar and its surroundings."""
+    """Health of one part of the node."""
     state: Required[Literal["degraded", "disabled", "failed", "idle", "ok", "starting"]]
-    """`idle`: nothing to do, and nothing wrong."""
+    """State of this part; `components` explains the values."""
     since_ms: Required[int]
-    """Unix time at which it came into this state."""
+    """Unix time in milliseconds since which it has been in this state."""
     detail: Required[str]
-    """English text for a person."""
+    """Explanation, as English text."""
     last_error: Required[str | None]
-    """Error kind, while something is wrong."""
+    """Error kind while there is a problem, otherwise null."""
 
 class Components(TypedDict, total=False):
-    """All parts, always."""
+    """The parts of the node, each with its state. `ok`: works. `idle`: nothing to do, and no problem. `starting`: not ready yet. `degraded`: works with limitations. `failed`: does not work. `disabled`: switched off."""
     dht: Required[Component]
+    """Mainline DHT: ok with at least 8 nodes that answer."""
     dns: Required[Component]
+    """Search for peers by DNS: ok if a DNS server answers."""
     pkarr: Required[Component]
+    """Search for peers at pkarr relays: ok if a relay answers."""
     relay: Required[Component]
+    """The relays in `relay.urls`: ok if one of them serves this node."""
     local: Required[Component]
+    """Discovery on the local network: ok if multicast packets arrive."""
     udp: Required[Component]
+    """UDP: ok if packets are sent and received."""
     peers: Required[Component]
+    """Connections: ok with at least one connected peer."""
     topics: Required[Component]
+    """Topics: ok if every joined topic has a neighbour."""
     messages: Required[Component]
+    """Message flow: degraded for a minute after events were lost or `topic.publish` was rate limited."""
     storage: Required[Component]
+    """The profile: ok if the last write succeeded."""
     rpc: Required[Component]
+    """The connection to the application: degraded or failed if the application reads too slowly or not at all."""
 
 class Config(TypedDict, total=False):
-    """Everything a host may configure."""
+    """Configuration of the node. Every field is optional and can be changed while the node runs."""
     bootstrap_peers: list[str]
-    """peers to dial at the start, for every topic"""
+    """Peers to connect to at the start, and to ask in every topic: endpoint ids, `<id>@host:port` or tickets."""
     enable_dht: bool
-    """off: no DHT packet at all, rendezvous included"""
+    """Use the Mainline DHT to find peers and members of topics. false: no DHT packet is sent."""
     enable_dns: bool
-    """look endpoints up by DNS"""
+    """Search for peers by DNS."""
     enable_pkarr: bool
-    """find and be found at pkarr relays"""
+    """Search for peers at pkarr relays, and publish the addresses of this node there."""
     enable_local: bool
-    """find peers and members of our topics on the local network, and be found there"""
+    """Find peers and members of topics on the local network, and let them find this node."""
     persist_peers: bool
-    """remember up to 1024 peers for 30 days, and the topics that ask for it"""
+    """Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and topics joined with `remember`."""
     max_peers: int
-    """connected peers at once"""
+    """Maximum number of connected peers."""
     net: NetConfig
     connect: ConnectConfig
     dht: DhtConfig
@@ -130,271 +141,271 @@ class Config(TypedDict, total=False):
 class ConfigGetResult(TypedDict, total=False):
     """The configuration in force."""
     config: Required[dict[str, Any]]
-    """Every field, as in `config.schema.json`."""
+    """Every configuration field with its value in force, nested as in `config.schema.json`."""
     origins: Required[dict[str, Literal["bundle", "env", "host", "user"]]]
-    """By dotted field: the layer that set it; the rest: defaults."""
+    """The layer that set each value, by dotted field name such as `dht.mode`: `bundle` (file given by `--config`), `user` (`config.json` in the profile), `host` (`initialize` and `config.set`) or `env` (environment variable). Fields that are not listed have their default."""
     locked: Required[list[str]]
-    """Dotted fields fixed by the environment."""
+    """Dotted names of the fields that an environment variable fixes; `config.set` cannot change them."""
 
 class ConfigSetParams(TypedDict, total=False):
     """Params of `config.set`."""
     patch: Required[dict[str, Any]]
-    """Partial configuration; null takes our value away, so that the lower layer shows."""
+    """The fields to change, nested as in `initialize`. `null` removes the application's own value, so that the value of the next lower layer or the default applies."""
     persist: bool
-    """Also write it into the profile's `config.json`."""
+    """true: also write the change to `config.json` in the profile, so that it survives a restart."""
     dry_run: bool
-    """Only say what would change."""
+    """true: validate the patch and report what would change, but change nothing."""
 
 class ConfigSetResult(TypedDict, total=False):
-    """The change is in force."""
+    """What the patch has changed or, with `dry_run`, would change."""
     changed: Required[list[str]]
-    """Dotted fields whose value in force is another now."""
+    """Dotted names of the fields whose value in force is different now."""
     persisted: Required[bool]
-    """The profile keeps it; never with `ephemeral`."""
+    """true: the change was written to the profile. Always false with `dry_run` and for an `ephemeral` node, which has no profile."""
 
 class ConnectConfig(TypedDict, total=False):
-    """Dials and the life of a connection."""
+    """Timeouts and retries of connections, in milliseconds."""
     timeout_ms: int
-    """one dial over all addresses"""
+    """Time limit of one connection attempt, which tries all addresses of the peer."""
     handshake_timeout_ms: int
-    """absolute limit of a handshake"""
+    """Time limit of an inbound QUIC handshake."""
     keepalive_interval_ms: int
-    """heartbeat, as iroh's"""
+    """Interval of keep-alive packets on an idle connection; the default is that of iroh."""
     dead_after_ms: int
-    """silence until a peer is called disconnected"""
+    """A peer that has sent nothing for so long counts as disconnected."""
     idle_timeout_ms: int
-    """QUIC transport parameter of new connections"""
+    """QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new connections."""
     backoff_min_ms: int
-    """first pause between dials"""
+    """Pause after the first failed attempt to connect to a peer; it doubles with each further failure."""
     backoff_max_ms: int
-    """longest pause between dials"""
+    """Longest pause between two attempts to connect to a peer."""
 
 class ConnectionFigures(TypedDict, total=False):
-    """Connections to peers; one that is dialled from both sides counts once."""
+    """Connections to peers. Two connections to the same peer count once."""
     active: Required[int]
     """Connected peers."""
     direct: Required[int]
-    """Of these without a relay."""
+    """Connected peers that are reached directly."""
     relay: Required[int]
-    """Of these by a relay."""
+    """Connected peers that are reached through a relay."""
     inbound: Required[int]
-    """Of these the ones that dialled us."""
+    """Connected peers that opened the connection themselves."""
     failures: Required[dict[str, int]]
-    """Dials that failed, by error kind."""
+    """Failed connection attempts, by error kind."""
     handshake_p50_ms: Required[int | None]
-    """From dial to connection: half were as fast."""
+    """Median time from the start of a dial to the connection, in milliseconds; null: none yet."""
     handshake_p95_ms: Required[int | None]
-    """From dial to connection: 19 of 20 were as fast."""
+    """95th percentile of the time from the start of a dial to the connection, in milliseconds; null: none yet."""
 
 class DhtConfig(TypedDict, total=False):
-    """The Mainline DHT."""
+    """The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server."""
     bootstrap_nodes: list[str]
-    """host:port; your own list makes a private DHT"""
+    """DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get a private DHT."""
     mode: Literal["auto", "client", "server"]
-    """whether we answer others; client: never"""
+    """Whether this node answers queries of other DHT nodes. `server`: always. `client`: never. `auto`: once it has proved to be reachable from the internet."""
     republish_interval_ms: int
-    """our record; ± 10 %; nodes forget it after two hours"""
+    """Interval at which this node publishes its addresses in the DHT again, in milliseconds ± 10 %. DHT nodes delete them after two hours."""
     persist_table: bool
-    """remember up to 200 good nodes per family"""
+    """Store up to 200 good DHT nodes per address family in the profile, for a faster start."""
 
 class DhtFigures(TypedDict, total=False):
-    """The Mainline DHT, both address families together."""
+    """Mainline DHT, IPv4 and IPv6 together."""
     queries: Required[int]
-    """Queries sent, a packet each."""
+    """Queries sent, one packet each."""
     responses: Required[int]
-    """Answers to them, a packet each."""
+    """Responses received to these queries."""
     timeouts: Required[int]
-    """Queries that nobody answered."""
+    """Queries that were not answered."""
     errors: Required[int]
-    """Queries answered by an error, a packet each."""
+    """Queries that were answered with an error."""
     nodes_good: Required[int]
-    """Nodes in the routing table that answered lately."""
+    """Nodes in the routing table that have answered recently."""
     nodes_dubious: Required[int]
-    """Other nodes in the routing table."""
+    """All other nodes in the routing table."""
     network_size: Required[int | None]
-    """Estimate of all nodes; null: not known yet."""
+    """Estimated number of nodes in the whole DHT; null: not known yet."""
     publishes_ok: Required[int]
-    """Items and announcements that nodes took."""
+    """Records and topic announcements that were stored by at least one DHT node."""
     publishes_failed: Required[int]
-    """Items and announcements that no node took."""
+    """Records and topic announcements that no DHT node stored."""
     requests_served: Required[int]
-    """Queries of others that we answered."""
+    """Queries of other nodes that this node answered."""
     requests_limited: Required[int]
-    """Queries of others left unanswered because they were too many."""
+    """Queries of other nodes that were ignored because of the rate limit."""
 
 class DiagnosticsResultEvent(EventHeader, total=False):
-    """One check of a `diagnostics.run` that is under way."""
+    """One check of a running `diagnostics.run` is finished. The fields are the same as in its result."""
     type: Required[Literal["diagnostics.result"]]
     request_id: Required[str | int | None]
-    """The request that asked for it."""
+    """`id` of the `diagnostics.run` request."""
     id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
-    """Which check."""
+    """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
-    """`skipped`: there is nothing to judge by."""
+    """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
     evidence: Required[str]
-    """What was seen."""
+    """What was observed, as English text."""
     advice_id: Required[str | None]
-    """Never changes its meaning."""
+    """Stable name of the advice, for translations; null if there is nothing to do."""
     advice: Required[str | None]
-    """English text for a person."""
+    """What the user can do, as English text; null if there is nothing to do."""
 
 class DiagnosticsRunParams(TypedDict, total=False):
     """Params of `diagnostics.run`."""
     checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
-    """Only these; null: all."""
+    """The checks to run; null: all."""
     timeout_ms: int
-    """Then everything is judged by what is known so far."""
+    """Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far."""
     report: bool
-    """Add a text that may be shown to anybody."""
+    """true: also return a text report that can be shared safely, for instance in a bug report."""
 
 class DiagnosticsRunResult(TypedDict, total=False):
-    """What is wrong, and what is not."""
+    """The results of all checks."""
     results: Required[list[CheckResult]]
-    """The likeliest cause first."""
+    """One entry per check, the most likely cause first."""
     report: Required[str | None]
-    """For an issue: free of keys, payloads, addresses, topics and paths."""
+    """The text report; null unless requested. It contains no keys, messages, addresses, topics or paths."""
 
 class DiscoveryPublishParams(TypedDict, total=False):
     """Params of `discovery.publish`."""
     sinks: list[Literal["dht", "local", "pkarr", "provider"]] | None
-    """Where; null: all enabled."""
+    """Where to publish: `dht` (Mainline DHT), `pkarr` (pkarr relays, which also answer DNS queries), `local` (local network), `provider` (providers registered by the application). null: everywhere that is enabled."""
 
 class DiscoveryPublishResult(TypedDict, total=False):
-    """One entry per sink."""
+    """The result for each place."""
     sinks: Required[list[SinkResult]]
-    """The sinks, in the order asked for."""
+    """One entry per place, in the order of the params."""
 
 class DiscoveryResolveParams(TypedDict, total=False):
     """Params of `discovery.resolve`."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too."""
+    """The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
     sources: list[Literal["dht", "dns", "local", "pkarr", "provider"]] | None
-    """Whom to ask; null: all that are enabled."""
+    """Where to search: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays over HTTPS), `local` (local network), `provider` (providers registered by the application). null: all sources that are enabled."""
     timeout_ms: int
-    """For all sources together."""
+    """Time limit of the whole search, in milliseconds."""
     until: Literal["all", "first"]
-    """Stop at the first find, or when all sources are through."""
+    """`first`: return as soon as one source has found the endpoint. `all`: wait until every source has finished."""
 
 class DiscoveryResolveResult(TypedDict, total=False):
-    """What the sources say of the endpoint; only its identity is certain, and only once it is connected."""
+    """What the sources report about the endpoint. Nothing proves that it is reachable there until a connection succeeds."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """The endpoint that was searched for."""
     addresses: Required[list[ResolvedAddress]]
-    """Where it may be dialled."""
+    """Addresses at which it may be dialled directly."""
     relay_urls: Required[list[str]]
-    """Relays it may be dialled through."""
+    """URLs of the relays through which it may be dialled."""
     latency_ms: Required[dict[str, int]]
-    """By source: when its first find came."""
+    """By source: milliseconds until its first result."""
     source_errors: Required[dict[str, str]]
-    """By source: error kind of those that found nothing."""
+    """By source: the error kind, if it failed or found nothing."""
 
 class DnsConfig(TypedDict, total=False):
-    """Endpoint records by DNS."""
+    """Search for the addresses of an endpoint by DNS."""
     origins: list[str]
-    """domains below which endpoints are looked up; iroh's"""
+    """Domains in which endpoint ids are looked up; the default is the public server of iroh."""
     servers: list[str]
-    """ip:port; empty: the servers that the system asks"""
+    """DNS servers to ask, as `ip:port`. Empty: those of the operating system."""
     timeout_ms: int
-    """of one question"""
+    """Time limit of one DNS query, in milliseconds."""
 
 class ErrorData(TypedDict, total=False):
-    """`error.data` of every error; hosts switch on `kind`."""
+    """`error.data` of every error."""
     kind: Required[ErrorKind]
-    """Never changes its meaning."""
+    """What has gone wrong. Use this field to handle errors; a kind never changes its meaning."""
     retryable: Required[bool]
-    """The same call may succeed later."""
+    """true: the same call may succeed later."""
     details: Required[dict[str, Any]]
-    """Fields that belong to the kind."""
+    """Further information; the fields depend on the kind."""
 
 class EventHeader(TypedDict, total=False):
-    """What every event starts with; the fields of its type follow in the same object."""
+    """The fields that every event starts with; those of its type follow in the same object."""
     subscription: Required[int]
-    """The subscription it belongs to."""
+    """Number of the subscription that the event belongs to, from `events.subscribe`."""
     seq: Required[int]
-    """Number within the subscription, from 1."""
+    """Number of the event within its subscription, counted from 1."""
     ts_ms: Required[int]
-    """Unix time."""
+    """Unix time of the event in milliseconds."""
 
 class EventsSubscribeParams(TypedDict, total=False):
     """Params of `events.subscribe`."""
     types: list[str] | None
-    """Which events; null: all except `log`."""
+    """The event types to receive; null: all except `log`."""
     topic_ids: list[str] | None
-    """Of events that name a topic, only these; null: all."""
+    """Receive only the events of these topics. Events that belong to no topic are not affected. null: all topics."""
     subscription: int | None
-    """Go on with this one instead of a new one; its filter stays as it is."""
+    """Resume this subscription instead of creating one; leave out `types` and `topic_ids`, as its filter cannot change."""
     after_seq: int | None
-    """Of `subscription`: the last event that is still known; null: tell all that is kept."""
+    """Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored."""
 
 class EventsSubscribeResult(TypedDict, total=False):
-    """Events with this number follow the answer."""
+    """The subscription exists; its events follow this answer."""
     subscription: Required[int]
-    """Number of the subscription, never used twice."""
+    """Number of the subscription, which every one of its events carries. Numbers are never reused."""
 
 class EventsUnsubscribeParams(TypedDict, total=False):
     """Params of `events.unsubscribe`."""
     subscription: Required[int]
-    """As `events.subscribe` gave it."""
+    """The number that `events.subscribe` returned."""
 
 class EventsUnsubscribeResult(TypedDict, total=False):
-    """No event of the subscription follows this answer."""
+    """The subscription has ended; none of its events follows this answer."""
     last_seq: Required[int]
-    """`seq` of the last event that passed the filter."""
+    """`seq` of the last event that matched the filter; 0 if there was none."""
     missed: Required[int]
-    """Events up to `last_seq` that no event and no `lagged` has told of."""
+    """Number of events up to `last_seq` that were neither sent nor counted by a `lagged` event."""
 
 class GossipConfig(TypedDict, total=False):
-    """Defaults of topics."""
+    """Defaults and limits of topics."""
     mode: Literal["auto", "raw", "signed"]
-    """default for topic.join"""
+    """Default of `mode` in `topic.join`: whether messages are signed."""
     max_message_bytes: int
-    """equal in the whole swarm; more than 4096 only in private ones"""
+    """Default of `max_message_bytes` in `topic.join`. All members of a topic must use the same value; that of iroh-gossip is 4096, so use more only if all members are yours."""
     announce_capabilities: bool
-    """let sidecars recognise each other, for faster messages; Rust nodes never notice"""
+    """Let sidecars recognise each other. This makes hole punching possible and messages faster; other iroh programs do not notice it."""
     active_view: int
-    """neighbours per topic"""
+    """Number of gossip neighbours per topic that the node tries to keep."""
 
 class GossipFigures(TypedDict, total=False):
-    """All topics together, those we left included."""
+    """Messages of all topics together, including topics that were left."""
     joins: Required[int]
-    """Topics joined by the host."""
+    """Topics joined."""
     published: Required[int]
-    """Messages sent by the host."""
+    """Messages sent by the application."""
     received: Required[int]
-    """Messages received, each once."""
+    """Different messages received."""
     duplicates: Required[int]
-    """Further copies of them."""
+    """Further copies of messages that were already received."""
     invalid: Required[int]
-    """Messages refused."""
+    """Messages rejected."""
     bytes_in: Required[int]
-    """Bytes received in gossip streams."""
+    """Bytes received for topics."""
     bytes_out: Required[int]
-    """Bytes written to gossip streams."""
+    """Bytes sent for topics."""
     eager: Required[int]
-    """Neighbours that get payloads at once, summed over topics."""
+    """Neighbours that get every message at once (PlumTree eager push), summed over all topics."""
     lazy: Required[int]
-    """Neighbours that get announcements first, summed over topics."""
+    """Neighbours that only get the ids of new messages (PlumTree lazy push), summed over all topics."""
     grafts: Required[int]
-    """Announced messages that we had to ask for."""
+    """Messages that had to be requested, because only their id had arrived."""
     prunes: Required[int]
-    """Times that we asked a neighbour for announcements only."""
+    """Times that a neighbour was asked to send only the ids of new messages."""
 
 class HealthChangedEvent(EventHeader, total=False):
-    """The overall verdict, `online` or a component's state changed; `health.get` tells the rest."""
+    """The health of the node or of one of its components has changed. `health.get` returns the details."""
     type: Required[Literal["health.changed"]]
     overall: Required[Literal["degraded", "down", "ok"]]
-    """As in `health.get`."""
+    """Health of the whole node, as in `health.get`."""
     online: Required[Literal["local_only", "offline", "online"]]
-    """How far our packets are known to get."""
+    """Network state, as in `health.get`."""
     changed: Required[dict[str, Literal["degraded", "disabled", "failed", "idle", "ok", "starting"]]]
-    """By component: its new state."""
+    """The new state of each component that has changed, by its name in `health.get`."""
 
 class HealthGetResult(TypedDict, total=False):
-    """How we are. An empty configuration without topics is `idle` and `ok`, not an error."""
+    """Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`, not in error."""
     overall: Required[Literal["degraded", "down", "ok"]]
-    """`down`: nobody can be reached; `degraded`: a component is `degraded` or `failed`."""
+    """`ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached."""
     online: Required[Literal["local_only", "offline", "online"]]
-    """How far our packets are known to get."""
+    """`online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network."""
     components: Required[Components]
     peers: Required[PeerHealth]
     topics: Required[TopicHealth]
@@ -403,131 +414,131 @@ class HealthGetResult(TypedDict, total=False):
 class IdentityRotateParams(TypedDict, total=False):
     """Params of `identity.rotate`."""
     pow_bits: int
-    """Look for a key with this proof of work, for nodes with `admission.pow_bits`: one more bit takes twice as long, 16 some seconds."""
+    """Find a key with a proof of work of this many bits, which nodes with `admission.pow_bits` may require. Each bit doubles the time; 16 bits take some seconds. 0: no proof of work."""
 
 class IdentityRotateResult(TypedDict, total=False):
-    """We are somebody else now."""
+    """The node continues under a new endpoint id."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """The new endpoint id."""
     previous_endpoint_id: Required[str]
-    """An endpoint id."""
+    """The old endpoint id, which is no longer reachable."""
 
 class InitializeParams(TypedDict, total=False):
     """Params of `initialize`."""
     api_version: Required[int]
-    """The contract the host speaks: 1."""
+    """Version of this API that the application was written for: 1."""
     client: Client | None
-    """Who is calling."""
+    """Name and version of the application."""
     data_dir: str | None
-    """Absolute path of the profile; null: `kukuri-sidecar` in the user's data directory."""
+    """Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the data directory of the user."""
     ephemeral: bool
-    """A fresh identity; nothing is written at all."""
+    """true: use no profile. The node gets a new identity, and nothing is written to disk."""
     secret_key_hex: str | None
-    """The identity, kept by the host; nothing is written."""
+    """The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. null: the key in the profile, which is created at the first start."""
     config: Config
-    """Partial configuration (api.md section 6)."""
+    """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
 
 class InitializeResult(TypedDict, total=False):
-    """The node runs; whatever needs the network comes as events."""
+    """The node is running. Connections, peers and messages are reported by events."""
     api_version: Required[int]
-    """The contract this process speaks."""
+    """Version of this API that the sidecar speaks."""
     version: Required[str]
     """Version of the sidecar."""
     schema_hash: Required[str]
-    """Changes with any change of the OpenRPC document."""
+    """Hash of the OpenRPC document. It changes whenever the API or its documentation changes."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of this node: its public key, by which others know it."""
     identity: Required[Literal["created", "ephemeral", "host", "loaded"]]
-    """Where the identity comes from."""
+    """Where the key comes from. `loaded`: from the profile. `created`: new, and stored in the profile. `host`: from `secret_key_hex`. `ephemeral`: new, for this run only."""
     locked: Required[list[str]]
-    """Config fields fixed by the environment."""
+    """Dotted names of the configuration fields that an environment variable fixes."""
     warnings: Required[list[str]]
-    """Sentences for an operator."""
+    """Problems that did not prevent the start, such as an unknown key in a configuration file; English sentences."""
     restored_topics: Required[int]
-    """Topics joined again from the last run."""
+    """Number of topics that were joined again because of `remember` in `topic.join`."""
 
 class LaggedEvent(EventHeader, total=False):
-    """Events were lost because the host read too slowly; its `seq` is the first lost one."""
+    """Events were lost because the application read too slowly. Its `seq` is that of the first lost event. If `topic_id` is null, state events may be among them: read the current state with `health.get`, `peer.list` and `topic.list`."""
     type: Required[Literal["lagged"]]
     topic_id: Required[str | None]
-    """Topic of the lost events; null for events without one."""
+    """The topic of the lost events; null for events that belong to no topic."""
     missed: Required[int]
     """Number of lost events."""
 
 class Latency(TypedDict, total=False):
-    """How long something took, in milliseconds; percentiles of the last 128 times."""
+    """How long something took, in milliseconds. The percentiles cover the last 128 measurements."""
     count: Required[int]
-    """How often."""
+    """Number of measurements."""
     p50: Required[int | None]
-    """Half of them were as fast; null: none yet."""
+    """Median; null: nothing measured yet."""
     p95: Required[int | None]
-    """19 of 20 were as fast."""
+    """95th percentile; null: nothing measured yet."""
     last: Required[int | None]
-    """The last one."""
+    """Latest measurement; null: none yet."""
 
 class Level(TypedDict, total=False):
-    """How full something with a bound is."""
+    """Usage of one limit."""
     used: Required[int]
-    """Fill level; where there are several of a kind, of the fullest."""
+    """Current value. If there are several objects of the kind, such as queues, that of the fullest one."""
     max: Required[int]
-    """The bound."""
+    """Maximum."""
 
 class LimitsConfig(TypedDict, total=False):
-    """Bounds a host may move."""
+    """Limits that protect the node and its peers from overload."""
     topics: int
-    """joined topics"""
+    """Maximum number of joined and paused topics."""
     publish_per_s: int
-    """burst 2x; above: rate_limited"""
+    """Messages per second that `topic.publish` accepts, for all topics together; twice as many in a burst. Above that: error `rate_limited`."""
     messages_per_s_per_peer: int
-    """burst 2x; a quarter above: it is slowed down, then banned"""
+    """Messages per second that one peer may send; twice as many in a burst. A peer that sends over 25 % more is slowed down, and banned if it continues."""
     bytes_per_s_per_peer: int
-    """burst 1 s; above: the peer is slowed down"""
+    """Bytes per second that one peer may send for topics. A peer that sends more is slowed down."""
     handshakes_per_s: int
-    """inbound, all peers; burst 2x; Retry under pressure"""
+    """Inbound handshakes per second, from all peers together; twice as many in a burst. Under load, clients must first prove their address (QUIC Retry)."""
     connections_per_ip: int
-    """inbound connections of one address"""
+    """Maximum number of inbound connections from one IP address; twice as many from one public /24 (IPv4) or /48 (IPv6) network."""
     dht_queries: int
-    """questions to DHT nodes in flight"""
+    """Maximum number of DHT queries that wait for an answer at the same time."""
 
 class LocalConfig(TypedDict, total=False):
-    """Discovery on the local network."""
+    """Discovery on the local network by multicast."""
     interfaces: list[str]
-    """names of network interfaces; empty: all"""
+    """Names of the network interfaces to use. Empty: all."""
 
 class LogConfig(TypedDict, total=False):
-    """What goes to stderr."""
+    """Log output on stderr and in `log.get`."""
     level: Literal["debug", "error", "info", "warning"]
-    """least level shown"""
+    """Lowest level that is logged."""
     format: Literal["json", "text"]
-    """one line per record"""
+    """Format on stderr: one JSON object per line, or plain text."""
     modules: list[str]
-    """levels of single parts, and all below them, as node.topics=debug"""
+    """Other levels for single parts of the sidecar and everything below them, such as `node.topics=debug`."""
 
 class LogEvent(EventHeader, total=False):
-    """A log line; only for subscriptions that ask for it."""
+    """A new log line. Sent only to subscriptions that name the type `log`."""
     type: Required[Literal["log"]]
     level: Required[Literal["debug", "error", "info", "warning"]]
-    """Level."""
+    """Severity."""
     module: Required[str]
-    """Part of the sidecar."""
+    """Part of the sidecar that wrote it."""
     message: Required[str]
-    """English text; never a payload or a secret."""
+    """English text. It never contains messages of topics or secrets."""
     repeated: Required[int]
-    """Occurrences in a row."""
+    """How often the same line has occurred in a row."""
 
 class LogGetParams(TypedDict, total=False):
     """Params of `log.get`."""
     level: Literal["debug", "error", "info", "warning"]
-    """This level and above."""
+    """Return only lines of this level and above."""
     limit: int
-    """Lines at most."""
+    """Maximum number of lines."""
 
 class LogGetResult(TypedDict, total=False):
-    """The newest lines, newest last."""
+    """The newest log lines."""
     lines: Required[list[LogLine]]
-    """The lines."""
+    """The lines, oldest first."""
     dropped: Required[int]
-    """Older lines that the ring no longer holds."""
+    """Number of older lines that are no longer stored."""
 
 class LogLine(TypedDict, total=False):
     """One log line; equal lines in a row are one line with a count."""
@@ -543,50 +554,50 @@ class LogLine(TypedDict, total=False):
     """Occurrences in a row."""
 
 class LookupFigures(TypedDict, total=False):
-    """Questions to the servers or neighbours of one source."""
+    """Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
     queries: Required[int]
-    """Questions sent: DNS queries, requests to pkarr relays, multicast questions."""
+    """Queries sent: to DNS servers, to pkarr relays over HTTPS, or by multicast on the local network."""
     ok: Required[int]
-    """Answers, also those that say that there is nothing."""
+    """Answers received, including those that say that nothing was found."""
     failed: Required[int]
-    """Questions that could not be sent, were refused or not answered in time."""
+    """Queries that could not be sent, were refused or timed out."""
     last_ok_ms: Required[int | None]
-    """Unix time of the last answer."""
+    """Unix time in milliseconds of the last answer; null: none yet."""
 
 class MessageHealth(TypedDict, total=False):
-    """The flow of messages."""
+    """Rate of messages, over all topics."""
     in_per_s_1m: Required[float]
-    """Received per second, over the last minute."""
+    """Messages received per second, averaged over the last minute."""
     out_per_s_1m: Required[float]
-    """Published per second, over the last minute."""
+    """Messages sent per second, averaged over the last minute."""
     last_received_ms: Required[int | None]
-    """Unix time of the last one."""
+    """Unix time in milliseconds of the last received message; null: none yet."""
 
 class MetricsGetParams(TypedDict, total=False):
     """Params of `metrics.get`."""
     format: Literal["json", "prometheus"]
-    """`prometheus`: the same figures also as text for a scraper."""
+    """`json`: only the fields of the result. `prometheus`: additionally the same metrics as text for a Prometheus scraper."""
 
 class MetricsGetResult(TypedDict, total=False):
-    """Counters only grow while the process lives; hosts subtract."""
+    """All metrics. Counters only grow while the process runs; subtract two readings to get a rate."""
     since_ms: Required[int]
-    """Unix time at which counting began."""
+    """Unix time in milliseconds at which the counters started."""
     peers_discovered: Required[int]
-    """Peers that some source, other than the host or the peer itself, told us of."""
+    """Peers found by discovery or named by other peers."""
     dht_queries: Required[int]
-    """As `dht.queries`."""
+    """Same as `dht.queries`."""
     dns_queries: Required[int]
-    """As `dns.queries`."""
+    """Same as `dns.queries`."""
     connection_attempts: Required[int]
-    """Dials, each to all addresses of a peer."""
+    """Connection attempts; one attempt tries all addresses of a peer."""
     successful_connections: Required[int]
-    """Dials that led to an authenticated connection."""
+    """Connection attempts that succeeded."""
     discovery_latency: Required[int | None]
-    """Milliseconds until a source found the peer it was last asked for; null: none yet."""
+    """Milliseconds that the last successful search for a peer took; null: none yet."""
     message_count: Required[int]
-    """Messages delivered to the host."""
+    """Messages delivered to the application."""
     discovery_latency_ms: Required[dict[str, Latency]]
-    """By source: how long until it found a peer."""
+    """How long it took to find a peer, by discovery source."""
     dht: Required[DhtFigures]
     dns: Required[LookupFigures]
     pkarr: Required[LookupFigures]
@@ -599,695 +610,695 @@ class MetricsGetResult(TypedDict, total=False):
     bandwidth: Required[BandwidthFigures]
     process: Required[ProcessFigures]
     limits: Required[dict[str, Level]]
-    """Everything that can fill up, by the name that `limit_reached` gives it."""
+    """Usage of every limit, by the name that the error `limit_reached` gives in `limit`."""
     prometheus: Required[str | None]
-    """All figures in Prometheus' text format; null unless asked for."""
+    """All metrics in the Prometheus text format; null unless `format` is `prometheus`."""
 
 class NeighborDownEvent(EventHeader, total=False):
-    """A peer is no longer our gossip neighbour."""
+    """A peer is no longer a gossip neighbour in a topic. It may still be a member."""
     type: Required[Literal["topic.neighbor_down"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of the former neighbour."""
     reason: Required[Literal["connection_lost", "evicted", "evicted_us", "left", "local"]]
-    """Who or what ended it."""
+    """`left`: it left the topic. `connection_lost`: its connection ended. `evicted`: this node replaced or blocked it. `evicted_us`: it replaced this node. `local`: this node left the topic."""
 
 class NeighborUpEvent(EventHeader, total=False):
-    """A peer became our gossip neighbour."""
+    """A peer has become a gossip neighbour in a topic: messages are exchanged with it directly."""
     type: Required[Literal["topic.neighbor_up"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of the neighbour."""
     reason: None
     """Always null."""
 
 class NetConfig(TypedDict, total=False):
-    """Sockets."""
+    """Network sockets and addresses."""
     bind_v4: str | None
-    """address of the IPv4 socket; null or off: no IPv4"""
+    """IPv4 address and UDP port to use; port 0: the system chooses a free port. 'off' or null: no IPv4 (in `config.set`, use 'off')."""
     bind_v6: str | None
-    """address of the IPv6 socket; null or off: no IPv6"""
+    """IPv6 address and UDP port to use; port 0: the system chooses a free port. 'off' or null: no IPv6 (in `config.set`, use 'off')."""
     advertise: list[str]
-    """extra host:port to publish (port forwarding)"""
+    """Additional addresses at which others can reach this node, as `ip:port`, for instance with manual port forwarding."""
     port_mapping: bool
-    """ask the router to let peers in at a port (PCP, NAT-PMP, UPnP)"""
+    """Ask the router to forward a UDP port to this node (PCP, NAT-PMP or UPnP), so that peers on the internet can connect."""
     port_hours: int
-    """take another UDP port after so many hours, where port 0 says any"""
+    """Change to another free UDP port about every so many hours, for privacy; only where the configured port is 0. 0: never."""
     proxy_url: str | None
-    """HTTP(S) proxy for pkarr relays and relays; null: as the environment says"""
+    """HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."""
 
 class NoParams(TypedDict, total=False):
-    """No params."""
+    """This method has no params."""
     pass
 
 class NodeChangedEvent(EventHeader, total=False):
-    """Addresses, relay, `online`, `udp_blocked` or NAT verdict changed (debounced 500 ms)."""
+    """Addresses, relay or network state of this node have changed. The fields are the same as in the result of `node.info`. At most one such event is sent per second."""
     type: Required[Literal["node.changed"]]
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of this node: its public key, by which others know it."""
     online: Required[Literal["local_only", "offline", "online"]]
-    """How far our packets are known to get."""
+    """`online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network."""
     udp_blocked: Required[bool]
-    """No UDP gets through here: only relays lead to peers."""
+    """true: this network lets no UDP through, so peers can be reached only through relays (`relay.urls`)."""
     bound: Required[list[str]]
-    """Local UDP sockets, `host:port`."""
+    """Local UDP sockets, as `host:port`."""
     addresses: Required[list[Address]]
-    """Where we can be reached, as far as known."""
+    """Addresses at which others may be able to dial this node directly."""
     relay_url: Required[str | None]
-    """Our home relay."""
+    """URL of the relay through which others can reach this node; null: none."""
     nat: Required[Literal["address_dependent", "endpoint_independent", "none", "unknown"]]
-    """What kind of NAT is between us and the network."""
+    """NAT between this node and the internet. `none`: it has a public address. `endpoint_independent`: one public port for all peers, so hole punching usually works. `address_dependent`: another port for each peer, so it usually fails. `unknown`: not determined yet."""
     alpns: Required[list[str]]
-    """Protocols we accept."""
+    """Protocols (ALPN) that this node accepts."""
     version: Required[str]
     """Version of the sidecar."""
     api_version: Required[int]
-    """The contract this process speaks."""
+    """Version of this API that the sidecar speaks."""
 
 class NodeInfoResult(TypedDict, total=False):
-    """Who and where we are."""
+    """Identity, addresses and network state of this node."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of this node: its public key, by which others know it."""
     online: Required[Literal["local_only", "offline", "online"]]
-    """How far our packets are known to get."""
+    """`online`: a peer or relay on the internet is connected. `local_only`: there is a network, but no such connection yet. `offline`: no network."""
     udp_blocked: Required[bool]
-    """No UDP gets through here: only relays lead to peers."""
+    """true: this network lets no UDP through, so peers can be reached only through relays (`relay.urls`)."""
     bound: Required[list[str]]
-    """Local UDP sockets, `host:port`."""
+    """Local UDP sockets, as `host:port`."""
     addresses: Required[list[Address]]
-    """Where we can be reached, as far as known."""
+    """Addresses at which others may be able to dial this node directly."""
     relay_url: Required[str | None]
-    """Our home relay."""
+    """URL of the relay through which others can reach this node; null: none."""
     nat: Required[Literal["address_dependent", "endpoint_independent", "none", "unknown"]]
-    """What kind of NAT is between us and the network."""
+    """NAT between this node and the internet. `none`: it has a public address. `endpoint_independent`: one public port for all peers, so hole punching usually works. `address_dependent`: another port for each peer, so it usually fails. `unknown`: not determined yet."""
     alpns: Required[list[str]]
-    """Protocols we accept."""
+    """Protocols (ALPN) that this node accepts."""
     version: Required[str]
     """Version of the sidecar."""
     api_version: Required[int]
-    """The contract this process speaks."""
+    """Version of this API that the sidecar speaks."""
 
 class NodeTicketParams(TypedDict, total=False):
     """Params of `node.ticket`."""
     kind: Literal["address", "iroh"]
-    """`iroh`: endpoint ticket; `address`: `<id>@host:port`."""
+    """`iroh`: an iroh endpoint ticket with all addresses. `address`: the short form `<id>@host:port` with one address."""
     include: Literal["all", "direct", "relay"]
-    """Which addresses go into it."""
+    """Which addresses to include: `direct` (IP addresses), `relay` (the relay URL) or `all`."""
 
 class NodeTicketResult(TypedDict, total=False):
-    """A string another user can paste."""
+    """A ticket for this node."""
     ticket: Required[str | None]
-    """null when nothing dialable is known."""
+    """The ticket; null if no suitable address is known yet."""
     reason: Required[str | None]
-    """Why there is no ticket."""
+    """Why there is no ticket, as English text; null if there is one."""
 
 class PeerConnectParams(TypedDict, total=False):
     """Params of `peer.connect`."""
     peer: Required[str]
-    """A peer: `<id>`, `<id>@host:port` (IPv6 in brackets) or an iroh ticket `endpoint…`."""
+    """A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`)."""
     timeout_ms: int
-    """For the whole dial, all addresses together."""
+    """Time limit in milliseconds for the whole call: finding addresses, and dialling all of them."""
     persist: bool
-    """Dial it after a restart too, until `peer.disconnect`; false: only in this run."""
+    """true: also connect to this peer after every restart, until `peer.disconnect`."""
 
 class PeerConnectResult(TypedDict, total=False):
-    """An authenticated connection lives."""
+    """The peer is connected, and its endpoint id was verified."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of the peer."""
     path: Required[Literal["direct", "relay"]]
-    """How datagrams travel."""
+    """`direct`: packets go straight to the peer. `relay`: they go through a relay."""
     address: Required[str | None]
-    """Address in use; null on a relay."""
+    """Address of the peer, as `host:port`; null if it is reached through a relay."""
     rtt_ms: Required[int | None]
-    """Smoothed round trip time."""
+    """Smoothed round-trip time in milliseconds; null: not measured yet."""
 
 class PeerDisconnectParams(TypedDict, total=False):
     """Params of `peer.disconnect`."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too."""
+    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
     forget: bool
-    """Also drop what we remember about it."""
+    """true: also delete the stored addresses of the peer."""
 
 class PeerDisconnectResult(TypedDict, total=False):
-    """The peer is not connected any more."""
+    """The connections to the peer are closed."""
     was_connected: Required[bool]
-    """There was a connection to close."""
+    """true: the peer was connected; false: there was nothing to close."""
 
 class PeerFoundEvent(EventHeader, total=False):
-    """A source delivered something new; who is at a rendezvous address is learnt in the handshake."""
+    """A discovery source has found addresses of a peer, or a possible member of a topic. The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done."""
     type: Required[Literal["discovery.peer_found"]]
     endpoint_id: Required[str | None]
-    """null: not known yet."""
+    """Endpoint id of the peer; null if only its address is known, as its id is learnt when it is dialled."""
     source: Required[Literal["dht", "dns", "local", "pkarr", "provider", "rendezvous"]]
-    """Who found it."""
+    """The source that found it; `rendezvous`: the search for members of a topic."""
     addresses: Required[list[str]]
-    """Where to dial."""
+    """Addresses at which it may be dialled, as `host:port`."""
     relay_urls: Required[list[str]]
-    """Relays to dial through."""
+    """URLs of the relays through which it may be dialled."""
     topic_id: Required[str | None]
-    """The topic that was searched for."""
+    """The topic whose members were searched for; null for a search by endpoint id."""
     request_id: Required[str | int | None]
-    """The request that asked for it."""
+    """`id` of the `discovery.resolve` request that asked for it; null if the node searched by itself."""
 
 class PeerHealth(TypedDict, total=False):
     """Connected peers."""
     connected: Required[int]
-    """Peers with a live connection."""
+    """Number of connected peers."""
     direct: Required[int]
-    """Of these without a relay."""
+    """How many of them are reached directly."""
     relay: Required[int]
-    """Of these by a relay."""
+    """How many of them are reached through a relay."""
     max: Required[int]
-    """`max_peers`."""
+    """Maximum number of connected peers, `max_peers` in the configuration."""
 
 class PeerInfo(TypedDict, total=False):
-    """One peer."""
+    """One peer that this node knows."""
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of the peer."""
     state: Required[Literal["blocked", "connected", "connecting", "disconnected"]]
-    """`connected` means an authenticated live connection."""
+    """`connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: known, but not connected. `blocked`: refused, by `peer.set` or by a ban."""
     origins: Required[list[Literal["bootstrap", "dht", "dns", "gossip", "inbound", "local", "pkarr", "provider", "rendezvous", "ticket"]]]
-    """How we learnt of it."""
+    """How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), `ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, `dht`, `pkarr`, `local` or `provider`."""
     path: Required[Literal["direct", "relay"] | None]
-    """How datagrams travel; null when not connected."""
+    """`direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected."""
     address: Required[str | None]
-    """Address in use."""
+    """Address of the peer, as `host:port`; null if it is not connected or reached through a relay."""
     rtt_ms: Required[int | None]
-    """Smoothed round trip time."""
+    """Smoothed round-trip time in milliseconds; null: not connected or not measured yet."""
     topics: Required[list[str]]
-    """Topics in which it is our neighbour."""
+    """Topics in which the peer is a gossip neighbour of this node."""
     connected_ms: Required[int | None]
-    """Unix time of the connection."""
+    """Unix time in milliseconds when the peer connected; null: not connected."""
     retry_at_ms: Required[int | None]
-    """Unix time of the next dial."""
+    """Unix time in milliseconds before which the peer is not dialled again; null: no pause after a failure."""
     last_error: Required[str | None]
-    """Error kind of the last failure."""
+    """Error kind of the last failed connection attempt; null after a success."""
     is_sidecar: Required[bool]
-    """It told that it is a sidecar too."""
+    """true: the peer runs kukuri-sidecar too. false: another iroh program, or not known yet."""
     score: Required[float]
-    """What we think of it, `weight` included: up to 8 for time and messages, less for `faults`, which fade; below -50 it is banned."""
+    """How well the peer behaves, plus `weight`. A stranger has 0, long connections and new messages add up to 8, and `faults` subtract; these fade with time. Below -50 the peer is banned."""
     faults: Required[dict[str, int]]
-    """Rules it broke, and how often: `flood` (seconds above its rate), `malformed` (frames), `false_promises` (messages)."""
+    """How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver)."""
     banned_until_ms: Required[int | None]
-    """Unix time until which it is refused for its conduct."""
+    """Unix time in milliseconds until which the peer is refused because of its faults; null: not banned."""
     pinned: Required[bool]
-    """Never evicted."""
+    """Setting of `peer.set`: never disconnect the peer to make room for others."""
     weight: Required[int]
-    """The application's opinion, -100 to 100."""
+    """Setting of `peer.set`, from -100 to 100; included in `score`."""
 
 class PeerListParams(TypedDict, total=False):
-    """Params of `peer.list`; filters combine."""
+    """Params of `peer.list`. A peer must match all filters that are set."""
     origin: Literal["bootstrap", "dht", "dns", "gossip", "inbound", "local", "pkarr", "provider", "rendezvous", "ticket"] | None
-    """Only peers learnt this way."""
+    """Only peers that this node learnt of in this way, see `origins` in the result."""
     state: Literal["blocked", "connected", "connecting", "disconnected"] | None
     """Only peers in this state."""
     topic_id: str | None
-    """Only neighbours in this topic."""
+    """Only gossip neighbours in this topic."""
     endpoint_id: str | None
     """Only this peer."""
     limit: int
-    """Entries per page."""
+    """Maximum number of entries per page."""
     cursor: str | None
-    """`cursor` of the page before; null for the first page, null at the end."""
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class PeerListResult(TypedDict, total=False):
     """One page of peers, ordered by endpoint id."""
     peers: Required[list[PeerInfo]]
-    """The page."""
+    """The peers of this page."""
     cursor: Required[str | None]
-    """`cursor` of the page before; null for the first page, null at the end."""
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class PeerSetParams(TypedDict, total=False):
-    """Params of `peer.set`; what is left out stays as it is."""
+    """Params of `peer.set`. Settings that are null or left out keep their value."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits, or RFC 4648 base32. The key `node_id` is accepted too."""
+    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
     blocked: bool | None
-    """Refuse it, disconnect it, dial it no more."""
+    """true: disconnect the peer and refuse every connection with it. false: allow it again, and end a ban."""
     pinned: bool | None
-    """Never evict it, neither from the connections nor as a neighbour."""
+    """true: never disconnect the peer to make room for others, keep it as gossip neighbour, and never ban it. Also ends a ban."""
     weight: int | None
-    """Added to its score."""
+    """How much the application values the peer. It is added to its `score`: the peers with the lowest score are disconnected first when `max_peers` is reached."""
 
 class PeerSetResult(TypedDict, total=False):
-    """The application's opinion of the peer from now on."""
+    """All settings of the peer, as they are now."""
     blocked: Required[bool]
-    """No connection at all."""
+    """true: every connection with the peer is refused."""
     pinned: Required[bool]
-    """Never evicted."""
+    """true: the peer is never disconnected to make room for others."""
     weight: Required[int]
-    """Added to its score, -100 to 100."""
+    """Added to the `score` of the peer; 0: neutral."""
 
 class PeerStateEvent(EventHeader, total=False):
-    """A peer's connection state or path changed."""
+    """A peer was connected or disconnected, is being dialled, or is now reached in another way. At most one such event is sent per peer and second, with the latest state."""
     type: Required[Literal["peer.state"]]
     endpoint_id: Required[str]
-    """An endpoint id."""
+    """Endpoint id of the peer."""
     state: Required[Literal["connected", "connecting", "disconnected"]]
-    """`connected`: an authenticated live connection."""
+    """`connected`: a live connection with a verified identity. `connecting`: being dialled. `disconnected`: no connection."""
     path: Required[Literal["direct", "relay"] | None]
-    """How datagrams travel."""
+    """`direct`: packets go straight to the peer. `relay`: they go through a relay. null: not connected."""
     rtt_ms: Required[int | None]
-    """Smoothed round trip time."""
+    """Smoothed round-trip time in milliseconds; null: not connected or not measured yet."""
     reason: Required[str | None]
-    """An error kind or a close reason."""
+    """Why the peer is disconnected: the error kind of a failed dial, or `closed` (by the peer), `idle` (it stopped answering), `reset` (it was restarted) or `local` (closed by this node). Otherwise null."""
 
 class PingResult(TypedDict, total=False):
-    """The process lives."""
+    """The process responds."""
     uptime_ms: Required[int]
-    """Since the process started."""
+    """Milliseconds since the process started."""
     loop_lag_ms: Required[int]
-    """Worst delay of the event loop in the last seconds; 0 before `initialize`."""
+    """Longest delay of the event loop in the last seconds, in milliseconds; 0 before `initialize`. A high value means that the machine or the process is overloaded."""
 
 class PkarrConfig(TypedDict, total=False):
-    """Endpoint records at pkarr relays, by HTTPS."""
+    """Pkarr relays: HTTPS servers that store the signed addresses of endpoints."""
     relays: list[str]
-    """URLs; all are asked, all are written to"""
+    """URLs of the pkarr relays. All of them are asked for peers, and this node publishes its addresses at all of them."""
     republish_interval_ms: int
-    """our record; ± 10 %; iroh's five minutes"""
+    """Interval at which this node publishes its addresses there again, in milliseconds ± 10 %; the default is that of iroh."""
     timeout_ms: int
-    """of one request"""
+    """Time limit of one request, in milliseconds."""
 
 class PrivacyDescribeResult(TypedDict, total=False):
-    """What we disclose, by what the running services say and have sent."""
+    """What this node discloses about itself, to whom and for how long."""
     published: Required[list[PublishedRecord]]
-    """One row per sink."""
+    """The records that this node publishes, one entry per place."""
     observable: Required[list[str]]
-    """Who else sees what, one sentence each."""
+    """What others can observe besides the published records, one English sentence each."""
     topics: Required[list[TopicDisclosure]]
-    """The joined topics."""
+    """All joined topics."""
     withdraw: Required[str]
-    """How to take it back."""
+    """How published data disappears again, as English text."""
 
 class ProcessFigures(TypedDict, total=False):
-    """This process."""
+    """The sidecar process."""
     rss_bytes: Required[int | None]
-    """Resident memory; null except on Linux: elsewhere Python knows its peak only."""
+    """Resident memory in bytes; null except on Linux."""
     cpu_ms: Required[int]
-    """Processor time used, all threads."""
+    """Processor time used by all threads, in milliseconds."""
     open_fds: Required[int | None]
-    """Open file descriptors; null on Windows, which has none."""
+    """Open file descriptors; null on Windows."""
     tasks: Required[int]
     """Tasks on the event loop."""
     loop_lag_p99_ms: Required[int]
-    """How late the event loop was, 99 of 100 times in the last 5 minutes, at most."""
+    """99th percentile of the delay of the event loop over the last 5 minutes, in milliseconds."""
 
 class ProviderRegisterParams(TypedDict, total=False):
     """Params of `provider.register`."""
     name: Required[str]
-    """The provider's name."""
+    """Name of the provider, chosen by the application."""
     kinds: Required[list[Literal["admission", "publish", "rendezvous", "resolve"]]]
-    """What it can be asked. `resolve`: where is an endpoint · `publish`: keep our ticket for others · `rendezvous`: who else is in a topic · `admission`: may a stranger come in."""
+    """The questions that it answers. `resolve`: at which addresses is an endpoint? `publish`: store the ticket of this node, and give it to others who ask for its endpoint id. `rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?"""
 
 class ProviderRegisterResult(TypedDict, total=False):
-    """Questions come as `provider.request` events from now on."""
+    """The provider is registered; it receives questions as `provider.request` events."""
     replaced: Required[bool]
-    """One of the same name was there; what it still owed is asked again."""
+    """true: a provider of the same name was replaced. Its open questions are asked again."""
 
 class ProviderRequestEvent(EventHeader, total=False):
-    """A provider of the host is asked something: answer by `provider.respond`."""
+    """A question to a provider that the application has registered. Answer it with `provider.respond`."""
     type: Required[Literal["provider.request"]]
     request_id: Required[int]
-    """Number of the question."""
+    """Number of the question, for `provider.respond`."""
     provider: Required[str]
-    """Name of the provider that is asked."""
+    """Name of the provider."""
     kind: Required[Literal["admission", "publish", "rendezvous", "resolve"]]
-    """What is asked."""
+    """`resolve`: find addresses of `endpoint_id`. `publish`: store `ticket`. `rendezvous`: find members of `topic_id`. `admission`: decide whether `endpoint_id` may connect."""
     endpoint_id: Required[str]
-    """`resolve`: whose addresses are wanted; `admission`: who wants to come in; otherwise our own id."""
+    """For `resolve`: the endpoint to find. For `admission`: the peer that wants to connect. Otherwise: this node."""
     topic_id: Required[str | None]
-    """`rendezvous`: whose members are wanted."""
+    """For `rendezvous`: the topic whose members are wanted. Otherwise null."""
     ticket: Required[str | None]
-    """`publish`: what to hand out to whoever asks for our id; `rendezvous`: what to hand out to other members; `admission`: where the peer comes from. null: nothing may be said of us."""
+    """For `publish`: the ticket of this node, for everybody who asks for its id. For `rendezvous`: the same, for other members of the topic. For `admission`: id and address of the peer. null: for `resolve`, or if `publish.provider` permits no address; then delete a stored ticket."""
     timeout_ms: Required[int]
-    """How long an answer is waited for."""
+    """Milliseconds until the question expires."""
 
 class ProviderRespondParams(TypedDict, total=False):
     """Params of `provider.respond`."""
     request_id: Required[int]
-    """As in the `provider.request` event."""
+    """`request_id` of the `provider.request` event."""
     items: list[str]
-    """Peers with IP addresses, as tickets or `<id>@host:port`. For `resolve` those of the endpoint asked for, for `rendezvous` members of the topic, otherwise none."""
+    """The peers found, as tickets or `<id>@host:port` with IP addresses, not host names. For `resolve`: the endpoint in question. For `rendezvous`: members of the topic. For `publish` and `admission`: leave it empty."""
     done: bool
-    """false: more answers to the same question follow."""
+    """true: this is the last answer to the question. false: more answers follow."""
     error: str | None
-    """Why the question cannot be answered, for the log; it counts as `refused`. To `admission` it means no."""
+    """Why the question cannot be answered, for the log; the provider counts as failed with `refused`. For `admission`: refuse the peer."""
 
 class ProviderRespondResult(TypedDict, total=False):
     """The answer was valid."""
     taken: Required[bool]
-    """false: the question is over, by time or by others' answers; stop working on it."""
+    """false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it."""
 
 class ProviderUnregisterParams(TypedDict, total=False):
     """Params of `provider.unregister`."""
     name: Required[str]
-    """The provider's name."""
+    """Name of the provider, chosen by the application."""
 
 class ProviderUnregisterResult(TypedDict, total=False):
-    """The provider is asked nothing any more."""
+    """The provider receives no more questions."""
     was_registered: Required[bool]
-    """There was one of this name."""
+    """true: a provider of this name was registered."""
 
 class PublishConfig(TypedDict, total=False):
-    """What our records say of us."""
+    """Which addresses this node publishes in which place, so that others can find it by its endpoint id."""
     dns_pkarr: Literal["all", "auto", "direct", "none", "relay"]
-    """at pkarr relays, which feed DNS; auto: as in the DHT"""
+    """At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses."""
     dht: Literal["all", "auto", "direct", "none", "relay"]
-    """in the DHT; auto: relay URLs while a relay is in use, else direct addresses"""
+    """In the DHT; same values as `publish.dns_pkarr`."""
     local: Literal["all", "auto", "direct", "none", "relay"]
-    """the same for the local network"""
+    """On the local network; same values as `publish.dns_pkarr`."""
     provider: Literal["all", "auto", "direct", "none", "relay"]
-    """to providers of the host and plugins that keep our ticket; auto as above"""
+    """At registered providers and plugins of the kind `publish`; same values as `publish.dns_pkarr`."""
     record_ttl_s: int
-    """DNS TTL in our records, as iroh's"""
+    """How long DNS servers may cache the published addresses, in seconds; the default is that of iroh."""
 
 class PublishedEvent(EventHeader, total=False):
-    """Our record was published in a sink, or could not be."""
+    """The addresses of this node were published so that others can find it, or this has failed."""
     type: Required[Literal["discovery.published"]]
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
-    """Where."""
+    """Where: `dht` (Mainline DHT), `pkarr` (pkarr relays), `local` (local network) or `provider` (registered providers)."""
     ok: Required[bool]
-    """It is there."""
+    """true: the record is stored there."""
     error: Required[str | None]
-    """Error kind of the failure."""
+    """Error kind of the failure; null after a success."""
     next_at_ms: Required[int | None]
-    """Unix time of the next publication."""
+    """Unix time in milliseconds of the next publication; null if none is scheduled."""
 
 class PublishedRecord(TypedDict, total=False):
-    """What one sink knows of us."""
+    """What this node has published in one place."""
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
-    """Where."""
+    """The place, as in `discovery.publish`."""
     policy: Required[Literal["all", "auto", "direct", "none", "relay"]]
-    """As configured (`publish.*`)."""
+    """The configured policy, see `publish.*` in the configuration."""
     effective: Required[Literal["all", "auto", "direct", "none", "relay"]]
-    """What it comes to right now; never `auto`."""
+    """What the policy permits at the moment, with `auto` resolved to one of the other values."""
     data: Required[list[str]]
-    """What was sent the last time: `endpoint_id`, addresses, relay URLs."""
+    """Content of the record that was sent last: `endpoint_id`, then addresses and relay URLs."""
     visible_to: Required[str]
-    """Who can read it, for a person."""
+    """Who can read the record, as English text."""
     kept_ms: Required[int | None]
-    """How long after the last sending; null: as long as others like."""
+    """How long the record stays readable after it was last sent, in milliseconds; null: unknown, the receivers decide."""
     last_sent_ms: Required[int | None]
-    """Unix time; null: nothing was sent yet."""
+    """Unix time in milliseconds when the record was last sent; null: not yet."""
 
 class RelayConfig(TypedDict, total=False):
-    """iroh relays, which carry datagrams where no direct way leads."""
+    """iroh relays: servers that forward encrypted packets between peers that cannot reach each other directly."""
     mode: Literal["disabled", "fallback", "only", "prefer"]
-    """fallback: where no direct way answers soon, until one is found through both routers; prefer: the other way round; only: no other way, no address of ours told to anybody, no DHT and no local network"""
+    """`fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays."""
     urls: list[str]
-    """our relays; others find us at the nearest of them"""
+    """URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed."""
     token: str | None
-    """what our relays want of their clients, if they do"""
+    """Access token for your relays, if they require one."""
 
 class RendezvousConfig(TypedDict, total=False):
-    """Finding members of a topic by its name."""
+    """How members of a topic find each other without knowing a peer."""
     schemes: list[Literal["announce", "provider", "tracker"]]
-    """default for topic.join; [] for none"""
+    """Default of `rendezvous.schemes` in `topic.join`: `announce` and `tracker` use the DHT, `provider` the registered providers. Empty: no search."""
 
 class RendezvousFigures(TypedDict, total=False):
-    """Finding the members of topics."""
+    """Search for members of topics that are not known yet."""
     lookups: Required[int]
-    """Searches for members."""
+    """Searches started."""
     candidates: Required[int]
-    """Addresses and ids found that were worth a try."""
+    """Possible members found: addresses or endpoint ids."""
     meetings: Required[int]
-    """Candidates that answered, or were known to be there."""
+    """Possible members that could be contacted, or that were found by endpoint id."""
     announces: Required[int]
-    """Times that we left word where we are."""
+    """Successful publications of this node as a member of a topic."""
     merges: Required[int]
-    """Times that a part of a topic was found that did not know of ours."""
+    """Times that a topic had split into separate groups of members and another group was found again."""
 
 class RendezvousParams(TypedDict, total=False):
-    """How to find who is in a topic."""
+    """How members of a topic find each other without knowing a peer."""
     schemes: list[Literal["announce", "provider", "tracker"]] | None
-    """`announce`: addresses in the Mainline DHT · `tracker`: ids in it, as distributed-topic-tracker does (derive `sha512`) · `provider`: whoever registered for it. [] for none, null: the configured ones."""
+    """`announce`: members publish their IP addresses in the Mainline DHT. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration."""
     secret_b64: str | None
-    """Only who knows the same secret is found, standard base64."""
+    """Find only members that use the same secret, in standard base64. null: everybody who knows the topic."""
 
 class ResolvedAddress(TypedDict, total=False):
-    """An address that was found."""
+    """One address at which the endpoint may be reachable."""
     address: Required[str]
     """`host:port`, IPv6 in brackets."""
     sources: Required[list[Literal["dht", "dns", "local", "pkarr", "provider"]]]
-    """Who named it."""
+    """The sources that reported this address."""
 
 class RpcFigures(TypedDict, total=False):
-    """The host's side."""
+    """Communication between the application and the sidecar."""
     requests: Required[int]
-    """Requests and notifications of the host."""
+    """Requests and notifications received from the application."""
     errors: Required[int]
-    """Requests answered by an error."""
+    """Requests answered with an error."""
     events: Required[int]
-    """Events handed to the host, `lagged` not counted."""
+    """Events sent to the application, without `lagged`."""
     lagged: Required[int]
-    """Events lost because the host read too slowly."""
+    """Events lost because the application read too slowly."""
     queue_bytes: Required[int]
-    """What waits to be read by the host."""
+    """Bytes that wait until the application reads them."""
 
 class ShutdownParams(TypedDict, total=False):
     """Params of `shutdown`."""
     deadline_ms: int
-    """Time to leave in good order."""
+    """Time limit in milliseconds for leaving topics and closing connections."""
 
 class ShutdownResult(TypedDict, total=False):
-    """How the end went; the process exits 0 after this answer."""
+    """How the node has stopped. The process exits with code 0 after this answer."""
     graceful: Required[bool]
-    """Everything was closed before the deadline."""
+    """true: everything that was on its way to peers has arrived. false: some of it was given up at the deadline."""
     left_topics: Required[int]
-    """Topics left with a goodbye."""
+    """Number of topics that were left."""
     closed_connections: Required[int]
-    """Connections closed."""
+    """Number of connections that were closed."""
     unsent_messages: Required[int]
-    """Published messages that found no neighbour."""
+    """Number of queued messages that were never sent, because their topic had no neighbour."""
 
 class SinkResult(TypedDict, total=False):
-    """What became of our record in one sink."""
+    """Result of the publication in one place."""
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
-    """Where."""
+    """The place, as in the params."""
     ok: Required[bool]
-    """It is there."""
+    """true: the record is stored there."""
     stored: Required[int]
-    """Places that keep it."""
+    """Number of DHT nodes, relays, networks or providers that store the record."""
     error: Required[str | None]
-    """Error kind; `no_addresses`: there is nothing that may be published."""
+    """Error kind if the publication failed. `offline`: this place is disabled or unreachable. `no_addresses`: this node has no address that `publish.*` allows to publish."""
     next_at_ms: Required[int | None]
-    """Unix time of the next publication; null when none is planned."""
+    """Unix time in milliseconds of the next automatic publication; null if none is scheduled."""
 
 class SourceChangedEvent(EventHeader, total=False):
-    """A way to find endpoints came into another state."""
+    """The health of a discovery source has changed."""
     type: Required[Literal["discovery.source"]]
     source: Required[Literal["dht", "dns", "local", "pkarr"]]
-    """Which one."""
+    """The source: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays) or `local` (local network)."""
     state: Required[Literal["degraded", "disabled", "failed", "idle", "ok", "starting"]]
-    """As of the component in `health.get`."""
+    """Its new state, as in `health.get`."""
     detail: Required[str]
-    """English text for a person."""
+    """Explanation, as English text."""
     last_error: Required[str | None]
-    """Error kind, while something is wrong."""
+    """Error kind while there is a problem, otherwise null."""
 
 class TopicDisclosure(TypedDict, total=False):
-    """How one topic's members find each other."""
+    """How members of one topic can find this node."""
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     rendezvous: Required[list[Literal["announce", "provider", "tracker"]]]
-    """Schemes at work right now."""
+    """The rendezvous schemes in use, see `rendezvous.schemes` of `topic.join`."""
 
 class TopicHealth(TypedDict, total=False):
-    """Topics by state."""
+    """Number of topics in each state."""
     joined: Required[int]
-    """With at least one neighbour."""
+    """Topics with at least one neighbour."""
     joining: Required[int]
-    """In their first attempt."""
+    """Topics that are looking for their first neighbour."""
     isolated: Required[int]
-    """Without a neighbour; attempts go on."""
+    """Topics without a neighbour; the search continues."""
     paused: Required[int]
-    """Kept, but not joined."""
+    """Topics left with `forget: false`."""
 
 class TopicInfo(TypedDict, total=False):
     """One topic."""
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     name: Required[str | None]
-    """Name given in `topic.join`."""
+    """The name given to `topic.join`; null if it was joined by id."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
-    """`joined` means at least one neighbour."""
+    """`joining`: looking for the first neighbour. `joined`: there is at least one neighbour. `isolated`: no neighbour at the moment; the search continues. `paused`: left with `forget: false`."""
     mode: Required[Literal["auto", "raw", "signed"]]
-    """Effective mode."""
+    """The mode in use, see `topic.join`."""
     path: Required[Literal["direct", "mixed", "relay"] | None]
-    """How the neighbours are reached."""
+    """How the neighbours are connected: all `direct`, all through a `relay`, or `mixed`. null: no neighbour."""
     neighbors: Required[list[str]]
-    """Gossip neighbours."""
+    """Endpoint ids of the gossip neighbours: the members that this node exchanges messages with directly."""
     known_peers: Required[int]
-    """Members we know of."""
+    """Number of peers that this node can try as neighbours."""
     missing_bootstrap: Required[list[str]]
-    """Bootstrap peers that never answered."""
+    """Bootstrap peers that are not connected."""
     remember: Required[bool]
-    """Joined again after a restart."""
+    """true: the topic is joined again after a restart."""
     max_payload_bytes: Required[int]
-    """Largest payload `topic.publish` takes."""
+    """Maximum size of a payload for `topic.publish`, in bytes."""
     join_attempts: Required[int]
-    """Attempts so far."""
+    """Number of attempts to find a neighbour since the topic was joined."""
     next_attempt_at_ms: Required[int | None]
-    """Unix time of the next attempt."""
+    """Unix time in milliseconds of the next attempt; null: none is scheduled, or one is under way."""
     last_received_ms: Required[int | None]
-    """Unix time of the last message."""
+    """Unix time in milliseconds of the last received message; null: none yet."""
     messages_in: Required[int]
-    """Messages delivered."""
+    """Number of messages delivered to the application."""
     messages_out: Required[int]
-    """Messages published."""
+    """Number of messages sent by the application."""
     invalid: Required[int]
-    """Messages refused."""
+    """Number of messages that were rejected, see the event `topic.invalid`."""
     lagged: Required[int]
-    """Events of this topic the host was too slow for."""
+    """Number of events of this topic that were lost because the application read too slowly."""
     last_error: Required[str | None]
-    """Error kind of the last failure."""
+    """Error kind of the last failure to reach a member; null after a success."""
 
 class TopicInvalidEvent(EventHeader, total=False):
-    """Messages were refused: told for the first and every 100th of the topic."""
+    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message."""
     type: Required[Literal["topic.invalid"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     count: Required[int]
-    """Refused messages of the topic so far."""
+    """Number of messages rejected in this topic so far."""
     reason: Required[str]
-    """Of this one: `unsigned`, `malformed`, `expired`, `from_the_future`, `replayed`, `bad_signature` or `too_many`."""
+    """Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature` or `too_many` (its author sends more than 50 per second)."""
     delivered_from: Required[str]
-    """The neighbour who handed it to us."""
+    """The neighbour that passed it on; it need not be the author."""
 
 class TopicJoinParams(TypedDict, total=False):
-    """Params of `topic.join`; exactly one of `topic` and `topic_id`."""
+    """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
     topic: str | None
-    """A name of 1 to 256 bytes UTF-8; `derive` makes an id of it."""
+    """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic; upper and lower case differ."""
     derive: Literal["blake3", "kukuri_hint", "sha512"]
-    """`blake3` of the name · `kukuri_hint`: blake3('hint/' + name) · `sha512`: the first 32 bytes (distributed-topic-tracker)."""
+    """How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of 'hint/' and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does."""
     topic_id: str | None
-    """The 32 bytes themselves."""
+    """The topic id itself, instead of a name."""
     bootstrap: list[str]
-    """Peers to start with."""
+    """Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members."""
     mode: Literal["auto", "raw", "signed"] | None
-    """`raw`: bytes as they are · `auto`: publish raw, verify and unwrap envelopes · `signed`: only valid envelopes. null: the configured default. Fixed while joined."""
+    """`raw`: messages are plain bytes. `auto`: send plain bytes, but verify signed messages of others. `signed`: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined."""
     max_message_bytes: int | None
-    """Equal in the whole swarm. null: the configured default. Fixed while joined."""
+    """Maximum size of a message on the wire; all members must use the same value. null: `gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined."""
     remember: bool | None
-    """Join again after a restart, with the same rendezvous and its secret; null: as it was, false at first."""
+    """true: join the topic again after a restart, with the same `rendezvous`. null: keep the setting, which is false for a new topic."""
     rendezvous: RendezvousParams | None
-    """How to find members by the topic's name; null: as it was, at first the configured schemes. Another one replaces it as a whole."""
+    """How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole."""
 
 class TopicJoinResult(TypedDict, total=False):
-    """The topic is joined or being joined; progress comes as `topic.state` events."""
+    """The topic is being joined. `topic.state` events report when the first neighbour is found."""
     topic_id: Required[str]
-    """A topic id."""
+    """Id of the topic, for all other calls."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
-    """State right now."""
+    """State at this moment, see `topic.list`."""
     mode: Required[Literal["auto", "raw", "signed"]]
-    """Effective mode."""
+    """The mode in use."""
     max_payload_bytes: Required[int]
-    """Largest payload `topic.publish` takes."""
+    """Maximum size of a payload for `topic.publish`, in bytes."""
     created: Required[bool]
-    """false: the topic was joined already."""
+    """true: the topic is new. false: it was joined or paused before."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     forget: bool
-    """false: keep the topic as `paused`; `topic.join` takes it up again."""
+    """true: leave the topic for good. false: pause it, so that `topic.join` can resume it with the same settings."""
 
 class TopicLeaveResult(TypedDict, total=False):
-    """We are not in the topic any more."""
+    """The topic is no longer joined."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
-    """`left` or `paused`."""
+    """`left` or, with `forget: false`, `paused`."""
 
 class TopicListParams(TypedDict, total=False):
     """Params of `topic.list`."""
     topic_ids: list[str] | None
-    """Only these; null: all."""
+    """Only these topics; null: all."""
     limit: int
-    """Entries per page."""
+    """Maximum number of entries per page."""
     cursor: str | None
-    """`cursor` of the page before; null for the first page, null at the end."""
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicListResult(TypedDict, total=False):
     """One page of topics, ordered by topic id."""
     topics: Required[list[TopicInfo]]
-    """The page."""
+    """The topics of this page."""
     cursor: Required[str | None]
-    """`cursor` of the page before; null for the first page, null at the end."""
+    """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicMessageEvent(EventHeader, total=False):
-    """A message, once. Order is kept per neighbour; per author only in `signed` mode. There a message waits up to 200 ms for an earlier one of its author. A jump of `author_seq` within one `author_session` means that the messages between are lost, or late: they still come when they arrive."""
+    """A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or late; late ones are still delivered."""
     type: Required[Literal["topic.message"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
-    """A message id."""
+    """Id of the message, the same for all members."""
     payload_b64: Required[str]
-    """The payload, standard base64 with padding."""
+    """The message, in standard base64 with padding."""
     delivered_from: Required[str]
-    """The neighbour who handed it to us."""
+    """The neighbour that passed the message on; it need not be the author."""
     scope: Required[Literal["neighbors", "swarm"]]
-    """How far it was sent."""
+    """`swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender."""
     round: Required[int | None]
-    """Hops it came; null for scope `neighbors`."""
+    """Number of peers that have passed the message on before it arrived; null for scope `neighbors`."""
     author: Required[str | None]
-    """Signer of the envelope, when verified."""
+    """Endpoint id of the author, proven by a signature; null if the message is not signed."""
     verified: Required[bool]
-    """A signature was checked."""
+    """true: the message was signed, and the signature is valid."""
     author_session: Required[int | None]
-    """Random number of the author's process, when verified."""
+    """Random number that the author's process has chosen at its start; null if the message is not signed."""
     author_seq: Required[int | None]
-    """The author's own count in this topic and session, from 1 without gaps."""
+    """Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed."""
 
 class TopicPublishParams(TypedDict, total=False):
     """Params of `topic.publish`."""
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     payload_b64: Required[str]
-    """The payload, standard base64 with padding."""
+    """The message, in standard base64 with padding."""
     scope: Literal["neighbors", "swarm"]
-    """Everybody, or direct neighbours only."""
+    """`swarm`: to all members. `neighbors`: only to the direct neighbours of this node."""
     if_isolated: Literal["error", "queue"]
-    """Without neighbours: fail, or wait for the first one."""
+    """What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message in memory until there is one; at most 64 per topic."""
     queue_ttl_ms: int
-    """How long a queued message waits; a signed one 90 s at most, as signatures expire."""
+    """How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire."""
     confirm: bool
-    """A `topic.published` event follows."""
+    """true: report by a `topic.published` event whether neighbours have received the message."""
 
 class TopicPublishResult(TypedDict, total=False):
-    """What became of the message so far, and nothing more."""
+    """What has happened to the message so far."""
     message_id: Required[str]
-    """A message id."""
+    """Id of the message, the same for all members. `topic.published` events refer to it."""
     state: Required[Literal["accepted", "queued"]]
-    """`accepted`: handed to `neighbors` > 0 neighbours; `queued`: waits for one."""
+    """`accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour."""
     neighbors: Required[int]
-    """Neighbours it was handed to."""
+    """Number of neighbours that the message was handed to."""
 
 class TopicPublishedEvent(EventHeader, total=False):
-    """Fate of a message published with `confirm`, or of a queued one."""
+    """Whether neighbours have received a message that was published with `confirm`, or that was queued."""
     type: Required[Literal["topic.published"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
-    """A message id."""
+    """Id of the message, from the result of `topic.publish`."""
     state: Required[Literal["acked", "expired", "failed"]]
-    """`acked`: acknowledged by at least min(2, n) neighbours."""
+    """`acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent."""
     acked_by: Required[int]
-    """Neighbours that acknowledged it."""
+    """Number of neighbours that have acknowledged it."""
 
 class TopicStateEvent(EventHeader, total=False):
-    """A topic changed its state."""
+    """The state of a topic or its number of neighbours has changed. At most one such event is sent per topic and second, with the latest state."""
     type: Required[Literal["topic.state"]]
     topic_id: Required[str]
-    """A topic id."""
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
-    """`joined` means at least one neighbour."""
+    """`joining`: looking for the first neighbour. `joined`: there is at least one neighbour. `isolated`: no neighbour at the moment; the search continues. `paused` and `left`: after `topic.leave`."""
     neighbors: Required[int]
-    """Gossip neighbours."""
+    """Number of gossip neighbours."""
     next_attempt_at_ms: Required[int | None]
-    """Unix time of the next attempt."""
+    """Unix time in milliseconds of the next attempt to find a neighbour; null: none is scheduled, or one is under way."""
     reason: Required[str | None]
-    """An error kind or a close reason."""
+    """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
 AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
 
@@ -1296,144 +1307,144 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["initialize"], /, *, timeout_s: float = ..., **params: Unpack[InitializeParams]
     ) -> InitializeResult:
-        """Open the profile and start the node."""
+        """Start the node. Most other methods work only after this."""
     @overload
     def __call__(
         self, method: Literal["shutdown"], /, *, timeout_s: float = ..., **params: Unpack[ShutdownParams]
     ) -> ShutdownResult:
-        """Leave topics, close connections, stop; the process exits 0 after the answer is written."""
+        """Stop the node and end the process."""
     @overload
     def __call__(
         self, method: Literal["ping"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> PingResult:
-        """Watchdog: served at any time, ahead of waiting requests."""
+        """Check that the process responds. It is answered at any time, ahead of all waiting requests."""
     @overload
     def __call__(
         self, method: Literal["rpc.discover"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> dict[str, Any]:
-        """Return this OpenRPC document, the same as `rpc-schema/openrpc.json` and `kukuri-sidecar --openrpc`."""
+        """Return the OpenRPC document of this API."""
     @overload
     def __call__(
         self, method: Literal["events.subscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsSubscribeParams]
     ) -> EventsSubscribeResult:
-        """Stream events as `event` notifications; at most 8 subscriptions."""
+        """Receive events as `event` notifications. At most 8 subscriptions can exist."""
     @overload
     def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
     ) -> EventsUnsubscribeResult:
-        """End a subscription; no event of it follows the answer."""
+        """End a subscription. None of its events is sent after this answer."""
     @overload
     def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> ConfigGetResult:
-        """Return the configuration in force, which layer each value comes from, and what is locked."""
+        """Return the configuration in force, where each value comes from, and which fields are locked."""
     @overload
     def __call__(
         self, method: Literal["config.set"], /, *, timeout_s: float = ..., **params: Unpack[ConfigSetParams]
     ) -> ConfigSetResult:
-        """Change the running configuration, atomically and without restart."""
+        """Change the configuration of the running node, without a restart."""
     @overload
     def __call__(
         self, method: Literal["node.info"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> NodeInfoResult:
-        """Say who and where we are."""
+        """Return identity, addresses and network state of this node."""
     @overload
     def __call__(
         self, method: Literal["node.ticket"], /, *, timeout_s: float = ..., **params: Unpack[NodeTicketParams]
     ) -> NodeTicketResult:
-        """Return a string another user can paste."""
+        """Return a ticket: a string by which others can connect to this node."""
     @overload
     def __call__(
         self, method: Literal["identity.rotate"], /, *, timeout_s: float = ..., **params: Unpack[IdentityRotateParams]
     ) -> IdentityRotateResult:
-        """Become another endpoint: a fresh key, at once and for good."""
+        """Replace the node's key, and with it its endpoint id. This cannot be undone."""
     @overload
     def __call__(
         self, method: Literal["discovery.resolve"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryResolveParams]
     ) -> DiscoveryResolveResult:
-        """Find addresses of an endpoint id; all enabled sources race."""
+        """Search for the current addresses of an endpoint, in all enabled sources at the same time."""
     @overload
     def __call__(
         self, method: Literal["discovery.publish"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryPublishParams]
     ) -> DiscoveryPublishResult:
-        """Publish our record now; it is otherwise published on change and on schedule."""
+        """Publish this node's addresses now, so that others can find it by its endpoint id."""
     @overload
     def __call__(
         self, method: Literal["privacy.describe"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> PrivacyDescribeResult:
-        """Say what the present configuration discloses, to whom and for how long."""
+        """Describe what the node discloses about itself, to whom and for how long."""
     @overload
     def __call__(
         self, method: Literal["provider.register"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRegisterParams]
     ) -> ProviderRegisterResult:
-        """Offer to answer questions of discovery: the host's own directory, beside all other sources."""
+        """Register a discovery provider: the application itself answers questions about peers."""
     @overload
     def __call__(
         self, method: Literal["provider.respond"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRespondParams]
     ) -> ProviderRespondResult:
-        """Answer a `provider.request`, at once or bit by bit."""
+        """Answer a `provider.request` event, with one or several answers."""
     @overload
     def __call__(
         self, method: Literal["provider.unregister"], /, *, timeout_s: float = ..., **params: Unpack[ProviderUnregisterParams]
     ) -> ProviderUnregisterResult:
-        """Ask this provider nothing any more; what it still owes counts as `offline`."""
+        """Remove a provider. Its open questions count as failed with `offline`."""
     @overload
     def __call__(
         self, method: Literal["peer.connect"], /, *, timeout_s: float = ..., **params: Unpack[PeerConnectParams]
     ) -> PeerConnectResult:
-        """Dial a peer and keep it."""
+        """Connect to a peer, or return the existing connection."""
     @overload
     def __call__(
         self, method: Literal["peer.disconnect"], /, *, timeout_s: float = ..., **params: Unpack[PeerDisconnectParams]
     ) -> PeerDisconnectResult:
-        """Close the connection; `forget` also drops what we remember about the peer."""
+        """Close all connections to a peer."""
     @overload
     def __call__(
         self, method: Literal["peer.set"], /, *, timeout_s: float = ..., **params: Unpack[PeerSetParams]
     ) -> PeerSetResult:
-        """Tell the application's opinion of a peer: blocked, pinned, or how much it is worth."""
+        """Block, pin or weight a peer."""
     @overload
     def __call__(
         self, method: Literal["peer.list"], /, *, timeout_s: float = ..., **params: Unpack[PeerListParams]
     ) -> PeerListResult:
-        """List peers by origin, state, topic or id; filters combine."""
+        """List the peers that this node knows, connected or not."""
     @overload
     def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]
     ) -> TopicJoinResult:
-        """Join a topic, or extend a joined one."""
+        """Join a topic, or change a topic that is already joined."""
     @overload
     def __call__(
         self, method: Literal["topic.leave"], /, *, timeout_s: float = ..., **params: Unpack[TopicLeaveParams]
     ) -> TopicLeaveResult:
-        """Say goodbye and stop; without `forget` the topic is only paused."""
+        """Leave a topic, or pause it with `forget: false`."""
     @overload
     def __call__(
         self, method: Literal["topic.publish"], /, *, timeout_s: float = ..., **params: Unpack[TopicPublishParams]
     ) -> TopicPublishResult:
-        """Send bytes to a joined topic."""
+        """Send a message to a topic."""
     @overload
     def __call__(
         self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
     ) -> TopicListResult:
-        """List the joined and paused topics, or those in `topic_ids`; ids that are neither are left out."""
+        """List the joined and paused topics."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> HealthGetResult:
-        """Say how we are: is the DHT active, does DNS answer, are there peers, do messages flow."""
+        """Report whether the node works: network, discovery, peers, topics and messages."""
     @overload
     def __call__(
         self, method: Literal["metrics.get"], /, *, timeout_s: float = ..., **params: Unpack[MetricsGetParams]
     ) -> MetricsGetResult:
-        """Return every counter and fill level; reading changes nothing."""
+        """Return all counters, current values and usage of limits."""
     @overload
     def __call__(
         self, method: Literal["diagnostics.run"], /, *, timeout_s: float = ..., **params: Unpack[DiagnosticsRunParams]
     ) -> DiagnosticsRunResult:
-        """Find out why peers are not found or connections are unstable: the first result is the likeliest cause."""
+        """Find out why no peers are found or why connections fail."""
     @overload
     def __call__(
         self, method: Literal["log.get"], /, *, timeout_s: float = ..., **params: Unpack[LogGetParams]
     ) -> LogGetResult:
-        """Return the last lines of the log ring (at most 1000 kept, repeats collapsed), newest last."""
+        """Return the newest log lines."""

@@ -1,4 +1,4 @@
-"""What something costs, in steps: the clock of a busy machine tells nothing."""
+"""Measures cost in function calls, because times vary on a busy machine."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 
 def calls_of(action: Callable[[], object]) -> int:
-    """Count the functions that ``action`` calls."""
+    """Return the number of functions that ``action`` calls."""
     count = 0
 
     def note(_frame: object, event: str, _argument: object) -> None:

@@ -1,9 +1,9 @@
-"""What every test gets: a seed, a virtual clock, and a guard that keeps it on this machine."""
+"""Fixtures for every test: a seed, a virtual clock, and a guard that keeps packets on this machine."""
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 from random import Random
 
@@ -16,12 +16,12 @@ from trio.testing import MockClock
 import produced
 from loopback_guard import LoopbackGuard
 
-# The machine is shared: hypothesis' limit of 200 ms per example would fail on somebody else's load.
+# The machine is shared: hypothesis' limit of 200 ms per example could fail because of other processes.
 settings.register_profile("sidecar", deadline=None, print_blob=True)
 settings.load_profile("sidecar")
 
 
-# --- chance and time -----------------------------------------------------------------------------------
+# --- randomness and time ------------------------------------------------------------------------------------
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -30,7 +30,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(tryfirst=True)  # before any is deselected
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Let ``test_produced`` judge last, and only a run that was to see everything."""
+    """Run ``test_produced`` last, and note whether this run includes all tests that it needs."""
     items.sort(key=lambda item: item.path.name == "test_produced.py")
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
@@ -41,10 +41,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.hookimpl(trylast=True)
 def pytest_exception_interact(node: pytest.Item | pytest.Collector, call: pytest.CallInfo[object]) -> None:
-    """Let a failed test's clock run on: its teardown may wait for a loop that died with it.
+    """Restart the timeout of a failed test, because its teardown may wait for a loop that has crashed.
 
-    pytest-timeout stops the clock here, in case somebody has opened a debugger. Should it end the run, it has
-    been said what failed.
+    pytest-timeout stops it here in case a debugger has been opened. If the timeout ends the run, the failure
+    has already been printed.
     """
     if isinstance(node, pytest.Item) and not node.config.option.usepdb:
         terminal = node.config.pluginmanager.get_plugin("terminalreporter")
@@ -55,7 +55,7 @@ def pytest_exception_interact(node: pytest.Item | pytest.Collector, call: pytest
 
 @pytest.fixture
 def seed(request: pytest.FixtureRequest) -> int:
-    """Where a test's chance comes from: fixed per test, or ``--seed``; printed when the test fails."""
+    """Return the seed of a test's randomness: fixed per test, or ``--seed``; printed when the test fails."""
     given: int | None = request.config.getoption("--seed")
     value = zlib.crc32(request.node.nodeid.encode()) if given is None else given
     request.node.add_report_section("setup", "seed", f"--seed {value}")
@@ -64,13 +64,13 @@ def seed(request: pytest.FixtureRequest) -> int:
 
 @pytest.fixture
 def rng(seed: int) -> Random:
-    """What cores and services take as ``rng``."""
+    """Return the random generator that cores and services take as ``rng``."""
     return Random(seed)
 
 
 @pytest.fixture
 def clock() -> MockClock:
-    """The clock of ``virtual_backend``: it jumps to the next deadline when every task waits."""
+    """Return the clock of ``virtual_backend``: it jumps to the next deadline when every task waits."""
     return MockClock(autojump_threshold=0)
 
 
@@ -78,10 +78,10 @@ def clock() -> MockClock:
 def virtual_backend(
     seed: int, clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> tuple[str, dict[str, object]]:
-    """Run async tests on virtual time, their interleaving replayed from the seed.
+    """Run async tests on virtual time, with a task order determined by the seed.
 
-    No real sockets, threads or processes there. A module that needs them overrides ``anyio_backend`` with a
-    fixture that returns "asyncio".
+    Real sockets, threads and processes do not work there. A module that needs them overrides
+    ``anyio_backend`` with a fixture that returns "asyncio".
     """
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)  # as Hypothesis's plugin does
     monkeypatch.setattr(trio_run, "_r", Random(seed))
@@ -90,23 +90,31 @@ def virtual_backend(
 
 @pytest.fixture
 def anyio_backend(virtual_backend: tuple[str, dict[str, object]]) -> tuple[str, dict[str, object]]:
-    """What async tests run on, unless their folder, module or class says otherwise."""
+    """Return the backend of async tests, unless their folder, module or class overrides it."""
     return virtual_backend
 
 
-# --- the network ---------------------------------------------------------------------------------------
+# --- the network --------------------------------------------------------------------------------------------
 
 _guard = LoopbackGuard()
 
 
 @pytest.fixture(autouse=True)
 def loopback_only(request: pytest.FixtureRequest) -> Iterator[list[str]]:
-    """Fail a test that leaves the loopback, even when the code swallowed the error. ``net`` tests opt out.
+    """Fail a test that sends beyond loopback, even if the code ignored the error. ``net`` tests opt out.
 
-    Yields what was seen.
+    Yields the observed accesses.
     """
     _guard.seen = []
     _guard.is_on = request.node.get_closest_marker("net") is None
     yield _guard.seen
     _guard.is_on = False
     assert not _guard.seen, f"not on loopback: {_guard.seen}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Replace lone surrogates in captured output: pytest-xdist cannot send them to its main process."""
+    report = yield
+    report.sections = [(name, text.encode(errors="replace").decode()) for name, text in report.sections]
+    return report

@@ -1,6 +1,6 @@
-"""Every decoder of `wire`, as one table: properties test them, fuzzing attacks them.
+"""A table of every decoder in `wire`, for property tests and fuzzing.
 
-Each takes anything and returns a value or raises DecodeError.
+Each accepts any input and returns a value or raises DecodeError.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.endpoint_info import parse_packet
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.gossip_messages import FrameReader, decode, decode_with_trailer
 from kukuri_sidecar.wire.hashes import derive_topic_id
+from kukuri_sidecar.wire.hole_punch_message import decode_whereabouts
 from kukuri_sidecar.wire.hpke import open_sealed
 from kukuri_sidecar.wire.http_date import decode_http_date
 from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, MessageId, Target, TopicId
@@ -44,15 +45,14 @@ from kukuri_sidecar.wire.postcard import (
 )
 from kukuri_sidecar.wire.ticket import decode_ticket, parse_endpoint_id, parse_peer
 from kukuri_sidecar.wire.tracker_record import Slot, open_record, parse_record, slot_at
-from kukuri_sidecar.wire.whereabouts import decode_whereabouts
 
 ENDPOINT_ID = EndpointId.from_hex("3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29")
-"""Of `SecretKey(bytes(32))`, which PyPy cannot make."""
+"""The id of `SecretKey(bytes(32))`, which PyPy cannot compute."""
 
 
 @cache
 def slot() -> Slot:
-    """Return the place of the records in question."""
+    """Return the slot of the tested records."""
     return slot_at(TopicId(bytes(32)), None, 1)
 
 

@@ -1,4 +1,4 @@
-"""Small things for the tests of the DHT: named nodes, and a core with the wires in one's hands."""
+"""Helpers for tests of the DHT: nodes with chosen ids, and a core connected to the test."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ HELLO = Encoded(encode(b"hello"))
 
 
 def addr(i: int, port: int = 6881) -> SocketAddr:
-    """Return the i-th public address, each in a network and (for 64 neighbours) a region of its own."""
+    """Return the i-th public address.
+
+    Each is in its own network and, for 64 consecutive ones, its own region.
+    """
     return SocketAddr(f"{11 + i % 64 * 3}.{i // 64 % 256}.{i // 16_384}.7", port)
 
 
@@ -39,12 +42,12 @@ def key(prefix: str, tail: int = 0) -> int:
 
 
 def info(node_key: int, i: int | None = None) -> NodeInfo:
-    """Return a node by the integer of its id; its address follows from ``i`` or else the id."""
+    """Return a node with this id; its address follows from ``i`` or else from the id."""
     return NodeInfo(node_id_of(node_key), addr(node_key % 60_000 if i is None else i))
 
 
 class Wired:
-    """A byte-level core whose other end is the test."""
+    """A core that exchanges datagrams with the test."""
 
     def __init__(
         self,
@@ -71,13 +74,13 @@ class Wired:
         self.sizes: list[int] = []
 
     def quiet(self) -> Wired:
-        """Keep it from walking and checking by itself."""
+        """Disable the core's own lookups and checks."""
         upkeep = self.engine._upkeep
         upkeep._home_at = upkeep._into_at = upkeep._check_at = float("inf")
         return self
 
     def know(self, *infos: NodeInfo) -> Wired:
-        """Put contacts into its table."""
+        """Add contacts to its routing table."""
         for node in infos:
             self.engine.table.confirm(node, self.now, 0.1)
         return self
@@ -87,19 +90,19 @@ class Wired:
         self._take(self.core.handle(event, self.now))
 
     def receive(self, sender: SocketAddr, message: Query | Response | Error) -> None:
-        """Have a datagram arrive."""
+        """Deliver a message."""
         self.receive_bytes(sender, encode_message(message))
 
     def receive_bytes(self, sender: SocketAddr, data: bytes) -> None:
-        """Have any bytes arrive."""
+        """Deliver a datagram with any content."""
         self._take(self.core.handle(Datagram(sender, data), self.now))
 
     def ask(self, sender: SocketAddr, node_id: DhtNodeId, args: Args, *, read_only: bool = False) -> None:
-        """Have a query arrive."""
+        """Deliver a query."""
         self.receive(sender, Query(b"aaaa", node_id, args, read_only))
 
     def run(self, seconds: float) -> None:
-        """Let time pass, every deadline at its moment."""
+        """Let time pass, with each deadline at its exact time."""
         until = self.now + seconds
         while (at := self.core.deadline()) <= until:
             self.now = max(self.now, at)
@@ -108,7 +111,7 @@ class Wired:
         self.now = until
 
     def queries(self, kind: type[T] | None = None) -> list[tuple[SocketAddr, Query]]:
-        """Take the queries sent so far, of one kind if given."""
+        """Take the queries sent so far, optionally of one kind."""
         taken = [
             (to, message)
             for to, message in self.sent
@@ -130,7 +133,7 @@ class Wired:
         return taken
 
     def reply(self, to: SocketAddr, query: Query, node_id: DhtNodeId, **fields: object) -> None:
-        """Answer a query of the core's as the node at ``to``."""
+        """Answer a query of the core as the node at ``to``."""
         self.receive(to, Response(query.tid, node_id, **fields))  # type: ignore[arg-type]
 
     def _take(self, effects: Sequence[DhtEffect]) -> None:
@@ -143,7 +146,7 @@ class Wired:
 
 
 def messages(effects: Sequence[Outgoing]) -> list[SendMessage]:
-    """Return what an engine sends."""
+    """Return the messages that an engine sends."""
     return [effect for effect in effects if isinstance(effect, SendMessage)]
 
 

@@ -1,4 +1,4 @@
-"""Hypothesis strategies for what the DHT carries, shared by the tests of its codecs and of its core."""
+"""Hypothesis strategies for DHT messages, shared by the tests of the codecs and of the core."""
 
 from __future__ import annotations
 

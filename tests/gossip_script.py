@@ -1,4 +1,4 @@
-"""Short words for scripts of gossip state machines: peers from integers, effects by receiver."""
+"""Helpers for scripted tests of gossip state machines: peers from integers, effects by receiver."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OTHER_TOPIC = TopicId(bytes(31) + b"\x01")
 
 
 def peer_id(number: int) -> EndpointId:
-    """Return the id of peer ``number``; no valid key, which the core never asks."""
+    """Return the id of peer ``number``; it is no valid key, which the core never checks."""
     return EndpointId(number.to_bytes(32, "big"))
 
 
@@ -28,12 +28,12 @@ def peers(numbers: Iterable[int]) -> tuple[EndpointId, ...]:
 
 
 def digest(content: bytes) -> bytes:
-    """Return what a content's id must be."""
+    """Return the hash that a message with this content must have."""
     return blake3(content).digest()
 
 
 def message_id(content: bytes) -> MessageId:
-    """Return the id that names ``content`` on the wire."""
+    """Return the message id of ``content``."""
     return MessageId(digest(content))
 
 
@@ -43,5 +43,8 @@ def sent_to(effects: Iterable[GossipEffect], number: int) -> list[GossipMessage]
 
 
 def of_type(effects: Iterable[GossipEffect], kind: type[E]) -> list[E]:
-    """Return the effects of one type, in order. Tuples of one shape are equal, so types must be asked."""
+    """Return the effects of one type, in order.
+
+    Effects are tuples, and tuples of different types with the same values are equal, so the type is checked.
+    """
     return [effect for effect in effects if isinstance(effect, kind)]

@@ -1,11 +1,11 @@
-"""Judges what a swarm did by the logs of all its members, as Jepsen does (trust.md G20).
+"""Checks the behaviour of a swarm from the logs of all its members, as Jepsen does.
 
     history = History()
     history.note(Acked(12.5, "a", b"hello"))
     ...
     assert history.losses() == []
 
-Knows nothing of how members work: a log is a list of facts, each with its time on one clock.
+It is independent of the members' implementation: a log is a list of facts, with times of one clock.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-KEPT_S = 30.0  # a payload stays in the caches so long: until then a loss can still be repaired
+KEPT_S = 30.0  # payloads stay in the caches for this long, and a loss can be repaired until then
 
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """The member's host asked for it and got an answer that was no error."""
+    """The member's host published the message, and the call returned no error."""
 
     at: float
     member: str
@@ -46,7 +46,7 @@ class Delivered:
 
 @dataclass(frozen=True, slots=True)
 class Up:
-    """The member counts ``peer`` among its neighbours."""
+    """The member has ``peer`` as a neighbor."""
 
     at: float
     member: str
@@ -55,7 +55,7 @@ class Up:
 
 @dataclass(frozen=True, slots=True)
 class Down:
-    """The member counts ``peer`` among its neighbours no more."""
+    """The member no longer has ``peer`` as a neighbor."""
 
     at: float
     member: str
@@ -64,7 +64,7 @@ class Down:
 
 @dataclass(frozen=True, slots=True)
 class Killed:
-    """The member ended without a word."""
+    """The member was killed."""
 
     at: float
     member: str
@@ -84,7 +84,7 @@ class Loss:
 
 @dataclass
 class History:
-    """All facts of one topic; contents name messages and are never published twice."""
+    """All facts of one topic; contents identify messages, so none is published twice."""
 
     facts: list[Fact] = field(default_factory=list)
 
@@ -98,14 +98,14 @@ class History:
 
     @property
     def survivors(self) -> set[str]:
-        """Members that were not killed."""
+        """Return the members that were not killed."""
         return self.members - {fact.member for fact in self.facts if isinstance(fact, Killed)}
 
     def published(self) -> dict[bytes, Published]:
         return {fact.message: fact for fact in self.facts if isinstance(fact, Published)}
 
     def delivered_to(self) -> dict[bytes, set[str]]:
-        """Message -> who got it."""
+        """Return the members that got each message."""
         found: dict[bytes, set[str]] = defaultdict(set)
         for fact in self.facts:
             if isinstance(fact, Delivered):
@@ -115,8 +115,8 @@ class History:
     def links_over(self, start: float, end: float) -> Iterator[set[frozenset[str]]]:
         """Yield the links between survivors at ``start`` and after every change up to ``end``.
 
-        A link is there while both count each other among their neighbours: until then one of them does not
-        send. One to a dead member that nobody has noticed is none.
+        A link exists while both sides have each other as a neighbor; before that, one of them does not send.
+        Links to a dead member do not count, even before its death is noticed.
         """
         survivors = self.survivors
         counted: set[tuple[str, str]] = set()
@@ -135,18 +135,18 @@ class History:
             yield _mutual(counted)
 
     def stayed_connected(self, member: str, holders: set[str], start: float, end: float) -> bool:
-        """Say whether at every moment a path of survivors led from one of ``holders`` to the member."""
+        """Say whether a path of survivors from one of ``holders`` to the member existed at every moment."""
         return all(member in _reached(holders, links) for links in self.links_over(start, end))
 
     def losses(self) -> list[Loss]:
-        """Return every acknowledged message that a survivor misses which stayed connected; must be empty.
+        """Return every acknowledged message that a continuously connected survivor misses; must be empty.
 
-        Connected: to survivors that have it, from the publish until the caches have forgotten it.
+        Connected means: to survivors that have the message, from the publish until it has left the caches.
         """
         return self._missing(connected=True)
 
     def stranded(self) -> list[Loss]:
-        """Return the acknowledged messages that survivors miss which were cut off for a while."""
+        """Return the acknowledged messages missed by survivors that were disconnected for a while."""
         return self._missing(connected=False)
 
     def _missing(self, *, connected: bool) -> list[Loss]:
@@ -164,17 +164,17 @@ class History:
         return found
 
     def repeats(self) -> dict[tuple[str, bytes], int]:
-        """Return what a member got more than once, or got although it had published it; must be empty."""
+        """Return the messages that a member got more than once or got back as their author; must be empty."""
         counts = Counter((f.member, f.message) for f in self.facts if isinstance(f, Delivered))
         own = {(f.member, f.message) for f in self.facts if isinstance(f, Published)}
         return {key: count for key, count in counts.items() if count > 1 or key in own}
 
     def inventions(self) -> set[bytes]:
-        """Return what was delivered and never published; must be empty."""
+        """Return the messages that were delivered but never published; must be empty."""
         return set(self.delivered_to()) - set(self.published())
 
     def incomplete(self) -> list[Published]:
-        """Return what survivors published and not every other survivor got, oldest first."""
+        """Return the messages of survivors that did not reach every other survivor, oldest first."""
         delivered, survivors = self.delivered_to(), self.survivors
         missing = [
             fact
@@ -184,12 +184,12 @@ class History:
         return sorted(missing, key=lambda fact: fact.at)
 
     def recovered_after(self, since: float) -> float:
-        """Return how long after ``since`` a survivor published for the last time what not everybody got."""
+        """Return the seconds from ``since`` to a survivor's last message that did not reach all others."""
         return max((fact.at - since for fact in self.incomplete()), default=0.0)
 
 
 def _reached(holders: set[str], links: set[frozenset[str]]) -> set[str]:
-    """Return whom a message of ``holders`` can reach over ``links``."""
+    """Return the members that a message of ``holders`` can reach over ``links``."""
     reached, rest = set(holders), set(links)
     while grown := {link for link in rest if link & reached}:
         reached = reached.union(*grown)

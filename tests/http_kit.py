@@ -1,4 +1,4 @@
-"""Servers on loopback that do with each connection what a test says."""
+"""Servers on loopback with scripted behaviour for each connection."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from anyio.streams.tls import TLSListener
 async def scripted(
     talk: Callable[[SocketStream], Awaitable[None]], context: ssl.SSLContext | None = None
 ) -> AsyncIterator[int]:
-    """A server that does with each connection what the test says; yields its port."""
+    """Run a server that calls ``talk`` for each connection; yields its port."""
     listener = await anyio.create_tcp_listener(local_host="127.0.0.1")
     port = listener.extra(anyio.abc.SocketAttribute.local_port)
     outer = TLSListener(listener, context, standard_compatible=False) if context else listener
@@ -39,7 +39,7 @@ async def head(stream: SocketStream) -> bytes:
 
 
 async def forward(stream: SocketStream, port: int) -> None:
-    """Be a tunnel to a port of this machine until both sides are through."""
+    """Forward data to a port of this machine until both sides have closed."""
     async with await anyio.connect_tcp("127.0.0.1", port) as inner, anyio.create_task_group() as tasks:
         tasks.start_soon(pump, stream, inner)
         tasks.start_soon(pump, inner, stream)

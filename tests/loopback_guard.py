@@ -1,4 +1,4 @@
-"""Sees what a test sends and where: nothing may leave this machine (style guide, section 8)."""
+"""Observes the destinations of a test's packets: nothing may leave this machine."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ import sys
 
 
 class NotLoopback(Exception):
-    """A test reached for an address that is not this machine."""
+    """A test accessed an address outside this machine."""
 
 
 class LoopbackGuard:
-    """Sees every connect, send and name look-up of this process, whoever makes it (PEP 578 audit events).
+    """Observes every connect, send and name lookup of this process through PEP 578 audit events.
 
-    Subprocesses are out of its sight, and so is uvloop's C code.
+    It cannot observe subprocesses or uvloop's C code.
     """
 
     def __init__(self) -> None:
         self.is_on = False
         self.seen: list[str] = []
-        sys.addaudithook(self._hook)  # for the life of the process: hooks cannot be removed
+        sys.addaudithook(self._hook)  # permanent: audit hooks cannot be removed
 
     def _hook(self, event: str, args: tuple[object, ...]) -> None:
         if not self.is_on or not event.startswith("socket."):
@@ -39,7 +39,7 @@ class LoopbackGuard:
 
 
 def is_loopback(host: object) -> bool:
-    """Say whether packets to ``host`` stay on this machine, without asking a resolver."""
+    """Say whether packets to ``host`` stay on this machine, without using a resolver."""
     if host is None or host in ("localhost", b"localhost"):
         return True
     text = host.decode("ascii", "replace") if isinstance(host, bytes | bytearray) else str(host)

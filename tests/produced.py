@@ -1,18 +1,18 @@
-"""Which events and error kinds the suite has really seen on a wire; ``test_produced`` judges at the end."""
+"""Records the event types and error kinds that sidecars sent during a run; ``test_produced`` checks them."""
 
 from collections.abc import Iterator
 from typing import Any
 
-is_whole_run = False  # the collection decides
+is_whole_run = False  # set during collection
 EVENTS: set[str] = set()
 KINDS: set[str] = set()
 
-# Where a kind stands as a plain string (api.md section 10).
+# Fields that contain an error kind as a plain string.
 _PLACES = ("last_error", "source_errors", "error", "reason", "failures")
 
 
-def note(message: Any) -> None:  # Any: what JSON holds
-    """Look at one line of a sidecar: an answer, a batch of them or an event."""
+def note(message: Any) -> None:  # any JSON value
+    """Examine one line of a sidecar: a response, a batch of them or an event."""
     if isinstance(message, list):
         for part in message:
             note(part)
@@ -24,12 +24,12 @@ def note(message: Any) -> None:  # Any: what JSON holds
             return
         KINDS.add(message["error"]["data"]["kind"])
         KINDS.update(_strings(message["error"]["data"]["details"]))
-    elif "result" in message:  # else a log line: some hosts have both on one pipe
+    elif "result" in message:  # otherwise a log line: some hosts have both on one pipe
         KINDS.update(_strings(message["result"]))
 
 
 def _strings(value: Any) -> Iterator[str]:
-    """Yield the strings that stand where an error kind may."""
+    """Yield the strings in fields that may contain an error kind."""
     if isinstance(value, list):
         for entry in value:
             yield from _strings(entry)

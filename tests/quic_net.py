@@ -1,6 +1,6 @@
-"""A network of QUIC endpoint cores under a virtual clock: latency, loss, filters; nothing real.
+"""A simulated network of QUIC endpoint cores on a virtual clock: latency, loss, filters.
 
-Key material comes from the operating system, so two runs differ in ciphertext, never in sizes or times.
+Key material comes from the operating system, so two runs differ in ciphertext, but never in sizes or times.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def secret(n: int) -> SecretKey:
 
 
 class Host:
-    """An endpoint core at one address; consumes what arrives unless told to stall."""
+    """An endpoint core at one address; consumes received data unless told to stall."""
 
     def __init__(
         self, net: QuicNet, n: int, *, limits: QuicLimits, alpns: tuple[str, ...], host: str
@@ -41,7 +41,7 @@ class Host:
         self.restart()
 
     def restart(self) -> None:
-        """Lose all state, keep the key and the address."""
+        """Lose all state, but keep the key and the address."""
         self.core = EndpointCore(
             self.secret, alpns=self.alpns, limits=self.limits, rng=random.Random(self.net.rng.random())
         )
@@ -69,7 +69,7 @@ class Host:
         return connection
 
     def data(self, stream_id: int) -> bytes:
-        """What arrived on a stream id, whichever connection it was."""
+        """Return the data received on a stream id, on any connection."""
         return b"".join(bytes(data) for (_, sid), data in self.received.items() if sid == stream_id)
 
     def pump(self) -> None:
@@ -94,7 +94,7 @@ class Host:
 
 
 class QuicNet:
-    """The wire and the clock."""
+    """The network and the clock."""
 
     def __init__(
         self,
@@ -135,7 +135,7 @@ class QuicNet:
         return made
 
     def pair(self, **limits: object) -> tuple[Host, Host]:
-        """Two hosts: client, server."""
+        """Return two hosts: client, server."""
         bounds = QuicLimits(**limits)
         return self.host(1, limits=bounds), self.host(2, limits=bounds, host="198.51.100.1")
 
@@ -193,7 +193,7 @@ class QuicNet:
         return dialled, inbound
 
     def failure(self, client: Host, dialled: ConnectionCore, seconds: float = 30):
-        """Run until the dial failed and return its error."""
+        """Run until the dial has failed and return its error."""
         assert self.run(
             seconds, lambda: bool(client.of(DialFailed) or client.of(Closed) or dialled in client.live)
         )

@@ -1,4 +1,4 @@
-"""Hand-made QUIC packets: what a hostile or broken peer could send."""
+"""Manually built QUIC packets, as a hostile or broken peer could send them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def initial(
     number: int = 0,
     token: bytes = b"",
 ) -> bytes:
-    """An Initial of 1200 bytes, protected with the keys that everybody derives from ``key_cid``."""
+    """Return an Initial of 1200 bytes, protected with the keys that follow from ``key_cid``."""
     keys = CryptoPair()
     keys.setup_initial(cid=key_cid, is_client=is_client, version=V1)
     builder = QuicPacketBuilder(
@@ -43,23 +43,23 @@ def initial(
 
 
 def client_initial(frames: bytes, *, cid: bytes = b"choice01", token: bytes = b"", number: int = 0) -> bytes:
-    """A client's first packet."""
+    """Return a client's first packet."""
     return initial(frames, key_cid=cid, target_cid=cid, source_cid=b"client01", token=token, number=number)
 
 
 def crypto(offset: int, data: bytes) -> bytes:
-    """A CRYPTO frame."""
+    """Return a CRYPTO frame."""
     return bytes([CRYPTO]) + encode_uint_var(offset) + encode_uint_var(len(data)) + data
 
 
 def cids(long_header: bytes) -> tuple[bytes, bytes]:
-    """Destination and source connection id of a long-header packet."""
+    """Return destination and source connection id of a long-header packet."""
     at = 6 + long_header[5]
     return long_header[6:at], long_header[at + 1 : at + 1 + long_header[at]]
 
 
 def sealed(connection, payload: bytes) -> bytes:
-    """A 1-RTT packet of ``connection`` with any payload, correctly encrypted."""
+    """Return a 1-RTT packet of ``connection`` with any payload, correctly encrypted."""
     quic = connection._quic
     builder = QuicPacketBuilder(
         host_cid=quic.host_cid,

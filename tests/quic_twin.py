@@ -1,4 +1,4 @@
-"""A QUIC connection and its twin without short ways: fed with the same, they must stay the same."""
+"""A QUIC connection and its twin without fast paths: with the same input their states must stay equal."""
 
 from __future__ import annotations
 
@@ -16,19 +16,22 @@ from quic_net import QuicNet
 
 
 def twin(quic: FastConnection) -> BoundedConnection:
-    """A copy of a connection that takes no short way. Keys are shared, everything else is its own."""
+    """Return a copy of a connection that uses no fast path. Keys are shared, all other state is separate."""
     shared: list[Any] = [quic.tls, quic._configuration, quic._logger, *quic._crypto_buffers.values()]
     for pair in [*quic._cryptos.values(), *quic._cryptos_initial.values()]:
         shared += [part for keys in (pair.recv, pair.send) for part in (keys.aead, keys.hp)]
     made = copy.deepcopy(quic, {id(part): part for part in shared if part is not None})
-    made.tls = copy.copy(quic.tls)  # half a message waits in there
+    made.tls = copy.copy(quic.tls)  # it may contain part of a TLS message
     made.__class__ = BoundedConnection
     made._loss.__class__ = QuicPacketRecovery
     return made
 
 
 def connected(**limits: object) -> tuple[Any, Any, float]:
-    """Two connections that talked before, and the time. They know one delay of answers, as aioquic does."""
+    """Return two connections that have exchanged data, and the time.
+
+    They use a fixed acknowledgement delay, as aioquic does.
+    """
     net = QuicNet(latency_s=0.001)
     client, server = net.pair(lone_ack_s=QuicLimits().ack_delay_s, **limits)
     dialled, inbound = net.connect(client, server)
@@ -41,7 +44,7 @@ def connected(**limits: object) -> tuple[Any, Any, float]:
 
 
 def events(quic: BoundedConnection) -> list[object]:
-    """What the application is told; stream data joined, however many events brought it."""
+    """Return the events for the application, with consecutive stream data joined."""
     told: list[Any] = []
     while (event := quic.next_event()) is not None:
         if isinstance(event, StreamRun) or type(event).__name__ == "StreamDataReceived":
@@ -57,7 +60,7 @@ def events(quic: BoundedConnection) -> list[object]:
 
 
 def state(quic: BoundedConnection) -> dict[str, object]:
-    """Everything that later packets depend on."""
+    """Return all state that affects later packets."""
     space = quic._spaces[Epoch.ONE_RTT]
     return {
         "events": events(quic),

@@ -1,4 +1,4 @@
-"""Users of real QUIC connections for tests, and endpoints on loopback."""
+"""Application objects for real QUIC connections in tests, and endpoints on loopback."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LOOPBACK_V6 = SocketAddr("::1", 0)
 
 
 class Recorder:
-    """Writes down every call and gives credit back at once."""
+    """Records every call and returns flow control credit at once."""
 
     def __init__(self) -> None:
         self.calls: list[tuple] = []
@@ -59,7 +59,7 @@ class Recorder:
         self._changed = anyio.Event()
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 8) -> None:
-        """Wait until ``condition`` holds; it is looked at after every call."""
+        """Wait until ``condition`` holds; it is checked after every call."""
         with anyio.fail_after(timeout_s):
             while not condition():
                 await self._changed.wait()
@@ -120,7 +120,7 @@ class Node:
 
 @asynccontextmanager
 async def running(*nodes: Node) -> AsyncIterator[None]:
-    """Run the nodes; each is cancelled, and so closes politely, at the end."""
+    """Run the nodes; each is cancelled at the end and thus closes its connections."""
     async with AsyncExitStack() as stack:
         for node in nodes:
             group = await stack.enter_async_context(anyio.create_task_group())

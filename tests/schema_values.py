@@ -1,10 +1,10 @@
-"""Values at the edges of a JSON schema, on both sides; of that part of JSON Schema which our structs make."""
+"""Valid and invalid values at the limits of a JSON schema; supports the keywords that our structs produce."""
 
 import re
 from collections.abc import Iterator
 from typing import Any
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 WORDS = [
     "a" * 64,
@@ -15,7 +15,7 @@ WORDS = [
     "topic.*",
     "aGVsbG8=",
     "0" * 16,
-]  # one of them fits every pattern of ours
+]  # each pattern of our schemas matches one of them
 FOREIGN: dict[str, Json] = {
     "string": 7,
     "integer": "7",
@@ -28,19 +28,19 @@ FOREIGN: dict[str, Json] = {
 
 
 class Values:
-    """Edges of the schemas of one document."""
+    """Values at the limits of the schemas in one document."""
 
     def __init__(self, schemas: Json) -> None:
         self.schemas = schemas
 
     def resolve(self, schema: Json) -> Json:
-        """Follow a reference; what stands beside it goes on counting."""
+        """Follow a reference; other keywords beside it stay in effect."""
         if "$ref" not in schema:
             return schema
         return self.resolve({**self.schemas[schema["$ref"].rpartition("/")[2]], **_without_ref(schema)})
 
     def valid(self, schema: Json) -> Iterator[Json]:
-        """Yield values that the schema takes, the plainest first."""
+        """Yield values that the schema accepts, the simplest first."""
         schema = self.resolve(schema)
         if "anyOf" in schema:
             for option in schema["anyOf"]:
@@ -53,7 +53,7 @@ class Values:
             yield {}
 
     def invalid(self, schema: Json) -> Iterator[Json]:
-        """Yield values that the schema refuses, each by one step too far."""
+        """Yield values that the schema refuses, each just outside one limit."""
         schema = self.resolve(schema)
         if "anyOf" in schema:
             kinds = {self.resolve(option).get("type") for option in schema["anyOf"]}

@@ -1,4 +1,4 @@
-"""What the program does around its server."""
+"""The command line program, without its server."""
 
 from __future__ import annotations
 

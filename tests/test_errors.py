@@ -8,7 +8,7 @@ from kukuri_sidecar import errors
 from kukuri_sidecar.errors import DecodeError, InternalError, SidecarError, TransportError
 
 CONTRACT = {
-    # The table of the RPC contract, section 10 (Errors). Kinds never change their meaning.
+    # Error kinds and codes of the documented API. Kinds never change their meaning.
     "parse_error": -32700,
     "invalid_request": -32600,
     "method_not_found": -32601,
@@ -46,7 +46,7 @@ CONTRACT = {
     "limit_reached": 1400,
     "rate_limited": 1401,
 }
-FAMILIES = {SidecarError, TransportError}  # never raised themselves
+FAMILIES = {SidecarError, TransportError}  # base classes, never raised themselves
 
 
 def _kinds() -> list[type[SidecarError]]:
@@ -64,7 +64,7 @@ def test_no_kind_and_no_code_stands_for_two_things() -> None:
 
 @pytest.mark.parametrize("error", _kinds(), ids=lambda error: error.kind)
 def test_every_kind_declares_itself(error: type[SidecarError]) -> None:
-    """An inherited kind would be somebody else's; the class docstring is the documentation."""
+    """The kind must not be inherited, and the class docstring is part of the API documentation."""
     assert {"kind", "code"} <= vars(error).keys()
     assert isinstance(error.retryable, bool)
     assert error.__doc__

@@ -1,4 +1,4 @@
-"""The fixtures of conftest.py do what other tests rely on."""
+"""The fixtures of conftest.py work as other tests expect."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_sends_and_look_ups_beyond_the_loopback_are_refused_and_remembered(loopb
     with pytest.raises(NotLoopback):
         socket.getaddrinfo("peer.example", 9)
     assert len(loopback_only) == 4
-    loopback_only.clear()  # else this very test fails
+    loopback_only.clear()  # otherwise this test itself fails
 
 
 def test_the_loopback_itself_works() -> None:

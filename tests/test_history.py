@@ -1,4 +1,4 @@
-"""The checker finds what it shall find, and nothing else."""
+"""The checker of `history` reports every violation, and nothing else."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NAMES = ["a", "b", "c", "d"]
 
 
 def sound() -> list[Fact]:
-    """Four members, all neighbours of all; a publishes and everybody gets it."""
+    """Return the log of four members that are all neighbors; a publishes and all others get it."""
     facts: list[Fact] = [Up(0.0, x, y) for x in NAMES for y in NAMES if x != y]
     facts += [Published(10.0, "a", b"m"), Acked(10.1, "a", b"m")]
     facts += [Delivered(10.05, name, b"m") for name in "bcd"]
@@ -60,7 +60,7 @@ def test_the_dead_lose_nothing_but_their_acknowledged_words_count() -> None:
 
 
 def cut(at: float, *pairs: str) -> list[Fact]:
-    """Both ends of each pair lose the other."""
+    """Return the facts by which both ends of each pair lose the other."""
     return [Down(at, x, y) for pair in pairs for x, y in (pair, pair[::-1])]
 
 
@@ -83,7 +83,7 @@ def cut(at: float, *pairs: str) -> list[Fact]:
     ],
 )
 def test_who_stayed_connected(changes: list[Fact], is_connected: bool) -> None:
-    """A path of survivors at every moment from the publish until the caches have forgotten it."""
+    """A path of survivors must exist at every moment from the publish until the caches have dropped it."""
     facts = [f for f in sound() if f != Delivered(10.05, "c", b"m")] + changes
     history = History(facts)
     loss = [Loss(b"m", "a", "c")]

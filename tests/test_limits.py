@@ -1,4 +1,4 @@
-"""`metrics.get` forgets no bound: what can fill up is in a service's `fill`, the rest is listed here."""
+"""`metrics.get` reports every limit that can be reached; this file lists all others."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from rpc.process import Host
 
 PACKAGE = Path(__file__).parents[1] / "sidecar" / "kukuri_sidecar"
 
-STATELESS = ("wire.", "rpc.forms.", "rpc.framing.", "rpc.messages.", "node.config")
-"""Forms: their bounds are about one value, nothing can fill up."""
+STATELESS = ("wire.", "rpc.common_types.", "rpc.framing.", "rpc.messages.", "node.config")
+"""Formats: their limits apply to a single value, nothing accumulates."""
 
 OTHER_PROGRAMS = (
     "net.dns_server.",
@@ -21,42 +21,42 @@ OTHER_PROGRAMS = (
     "proto.relay.server.",
     "terminal.",
 )
-"""`serve` and the commands for people: nobody can ask them for `metrics.get`."""
+"""`serve` and the commands for users have no `metrics.get`."""
 
 UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
     cli.MAX_CONFIG_BYTES net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
-    net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.carriers.MAX_DRAIN_BATCHES
+    net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS net.upnp.MAX_PORTS
-    net.websocket.MAX_SMALL_FRAMES
-    node.diagnostics.checks.MAX_TOPICS_SHOWN node.diagnostics.probes.MAX_HOSTS
-    proto.local.cache.MAX_PER_SENDER proto.local.responder.MAX_EXTRA_DELAYS net.relay_link.MAX_WAITING
-    node.peers.admission.MAX_KEPT node.peers.address_book.MAX_RELAYS_PER_ORIGIN
-    node.peers.address_book.MAX_ADDRESSES_PER_ORIGIN node.peers.address_book.MAX_ORIGINS
-    node.peers.dialling.MAX_PLACES node.discovery.provider.MAX_ADDRESSES node.discovery.provider.MAX_RELAYS
-    node.dht.findings.MAX_FINDS_WAITING node.peers.punches.MAX_MIRRORS proto.quic.connection.MAX_NOTE_BYTES
-    proto.quic.punching.MAX_ASKS proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
+    net.websocket.MAX_SMALL_FRAMES node.diagnostics.checks.MAX_TOPICS_SHOWN
+    node.diagnostics.probes.MAX_HOSTS proto.local.cache.MAX_PER_SENDER
+    proto.local.responder.MAX_EXTRA_DELAYS net.relay_link.MAX_WAITING node.peers.admission.MAX_KEPT
+    node.peers.address_book.MAX_RELAYS_PER_ORIGIN node.peers.address_book.MAX_ADDRESSES_PER_ORIGIN
+    node.peers.address_book.MAX_ORIGINS node.peers.dial.MAX_PLACES node.discovery.provider.MAX_ADDRESSES
+    node.discovery.provider.MAX_RELAYS node.dht.findings.MAX_FINDS_WAITING
+    node.peers.hole_puncher.MAX_MIRRORS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
+    proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
     node.topics.gossip_link.MAX_STREAM_BACKLOG_BYTES node.insight.health.MAX_FAILURES
-    node.place.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
-    node.providers.desk.MAX_ITEMS node.providers.plugins.MAX_UNHEARD node.rendezvous.meet.MAX_PER_HOST
-    node.rendezvous.meet.MAX_REMEMBERED node.rendezvous.meet.MAX_WAITING
-    node.rendezvous.tracker.MAX_JOIN_PEERS node.rendezvous.tracker.MAX_READ_RECORDS
-    node.rendezvous.tracker.MAX_SLOT_RECORDS node.topics.swarm.MAX_NODES_PER_MESSAGE
-    proto.backoff.MAX_DOUBLINGS proto.dht.client.MAX_BLAMED proto.dht.closest_cache.MAX_NODES
-    proto.dht.config.max_copies proto.dht.config.max_datagram_bytes proto.dht.config.max_peers_per_infohash
-    proto.dht.client.MAX_SILENT proto.dht.engine.MAX_LOOKS proto.dht.engine.MAX_BOOTSTRAP_ADDRS
-    proto.dht.lookup.MAX_CANDIDATES proto.dht.lookup.MAX_NODES_PER_ANSWER proto.dht.lookup.MAX_QUESTIONS
+    node.reachability.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
+    node.providers.registry.MAX_ITEMS node.providers.plugins.MAX_UNHEARD
+    node.rendezvous.candidate_dialer.MAX_PER_HOST node.rendezvous.candidate_dialer.MAX_REMEMBERED
+    node.rendezvous.candidate_dialer.MAX_WAITING node.rendezvous.tracker_scheme.MAX_JOIN_PEERS
+    node.rendezvous.tracker_scheme.MAX_READ_RECORDS node.rendezvous.tracker_scheme.MAX_SLOT_RECORDS
+    node.topics.swarm.MAX_NODES_PER_MESSAGE proto.backoff.MAX_DOUBLINGS proto.dht.client.MAX_BLAMED
+    proto.dht.closest_cache.MAX_NODES proto.dht.config.max_copies proto.dht.config.max_datagram_bytes
+    proto.dht.config.max_peers_per_infohash proto.dht.client.MAX_SILENT proto.dht.engine.MAX_LOOKS
+    proto.dht.engine.MAX_BOOTSTRAP_ADDRS proto.dht.lookup.MAX_CANDIDATES
+    proto.dht.lookup.MAX_NODES_PER_ANSWER proto.dht.lookup.MAX_QUESTIONS
     proto.dht.routing_table.MAX_FAILURES proto.dht.routing_table.MAX_SPARES
-    proto.dht.server.MAX_PEERS_PER_ANSWER proto.dht.tasks.MAX_PEERS_PER_LOOKUP
+    proto.dht.query_responder.MAX_PEERS_PER_ANSWER proto.dht.tasks.MAX_PEERS_PER_LOOKUP
     proto.dht.tasks.MAX_VARIANTS_PER_LOOKUP proto.dht.writes.MAX_SENDS proto.gossip.config.max_graft_answers
     proto.gossip.config.max_copied_bytes proto.gossip.config.max_nodes_per_message
-    proto.gossip.config.max_offered
-    proto.gossip.config.max_own_data_bytes proto.gossip.config.max_passive_per_network
-    proto.gossip.config.max_passive_per_source proto.gossip.config.max_peer_data_bytes
-    proto.gossip.config.max_sources_per_id proto.gossip.plumtree.MAX_ROUND
-    proto.quic.admission.MAX_RESET_BYTES proto.quic.bounded.MAX_CRYPTO_BYTES
+    proto.gossip.config.max_offered proto.gossip.config.max_own_data_bytes
+    proto.gossip.config.max_passive_per_network proto.gossip.config.max_passive_per_source
+    proto.gossip.config.max_peer_data_bytes proto.gossip.config.max_sources_per_id
+    proto.gossip.plumtree.MAX_ROUND proto.quic.admission.MAX_RESET_BYTES proto.quic.bounded.MAX_CRYPTO_BYTES
     proto.quic.bounded.MAX_CRYPTO_RANGES proto.quic.bounded.MAX_RANGES proto.quic.bounded.MAX_SIZES
     proto.quic.congestion.MAX_CHANCE_LOSS proto.quic.connection.MAX_PURE_ACKS
     proto.quic.connection.MAX_REASON_BYTES proto.quic.limits.max_candidates proto.quic.paths.MAX_TRIALS
@@ -64,7 +64,7 @@ OF_ONE = """
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes
     proto.quic.limits.max_unread_streams proto.quic.rpk.MAX_DATAGRAM_FRAME_BYTES rpc.dispatch.MAX_BATCH
 """
-"""Of one message, connection, look-up, search, file or server: what fills up is their number."""
+"""Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
     node.peers.address_book.MAX_STRANGERS node.storage.memory.MAX_MEMBERS_PER_TOPIC
@@ -72,7 +72,7 @@ KEPT_FULL = """
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS
 """
-"""How much of something is kept or saved: being full is their normal state and harms nobody."""
+"""Limits of caches and saved data, which are normally full."""
 
 
 def modules() -> dict[str, ast.Module]:
@@ -96,7 +96,7 @@ def bounds(tree: ast.Module) -> set[str]:
 
 
 def told(name: str, tree: ast.Module) -> set[str]:
-    """Return the bounds that the `fill` functions of a module compare something with."""
+    """Return the limits that the `fill` functions of a module refer to."""
     imported = {
         alias.name: node.module
         for node in tree.body
@@ -119,7 +119,7 @@ def elsewhere(bound: str) -> bool:
     return (
         bound.startswith((*STATELESS, *OTHER_PROGRAMS))
         or name.endswith(UNITS)
-        or name in ("max_message_bytes", "max_payload_bytes")  # of a topic, told by `topic.list`
+        or name in ("max_message_bytes", "max_payload_bytes")  # of a topic, reported by `topic.list`
     )
 
 
@@ -139,7 +139,7 @@ def test_every_bound_is_told() -> None:
 
 
 def rows(name: str, tree: ast.Module) -> set[str]:
-    """Return the names that the `fill` functions of a module give to their bounds."""
+    """Return the names that the `fill` functions of a module give to their limits."""
     fills = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef) and node.name == "fill"]
     texts = [
         key.value
@@ -168,7 +168,7 @@ def test_a_running_node_tells_them_all_by_the_names_of_its_errors() -> None:
         host.result("topic.join", topic="x")
         limits = host.result("metrics.get")["limits"]
     named = set().union(*(rows(name, tree) for name, tree in trees.items()))
-    assert set(limits) == {name for name in named if not name.startswith("local_")}  # that is off
+    assert set(limits) == {name for name in named if not name.startswith("local_")}  # disabled
     assert [name for name, level in limits.items() if not 0 <= level["used"] <= level["max"]] == []
     in_errors = {
         keyword.value.value

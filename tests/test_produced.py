@@ -1,4 +1,4 @@
-"""The last test of a whole run: every event type and error kind of the contract has come from a process."""
+"""The last test of a complete run: a process has sent every documented event type and error kind."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from kukuri_sidecar.rpc import schema
 from kukuri_sidecar.rpc.events import EVENTS
 from lab.net import CAN_RUN
 
-IN_THE_LAB = {"udp_blocked"}  # a firewall is needed, and a network of one's own
+IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network
 
 
 def test_everything_that_is_declared_was_produced() -> None:

@@ -1,4 +1,4 @@
-"""The JSON vectors of tests/vectors as pytest parameters; tests/vectors/PROVENANCE.md says whose they are."""
+"""The JSON vectors of tests/vectors as pytest parameters; tests/vectors/PROVENANCE.md lists their sources."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ VECTORS = Path(__file__).parent / "vectors"
 
 @cache
 def load(file: str) -> dict[str, Any]:
-    """Return the whole of ``vectors/<file>.json``."""
+    """Return the content of ``vectors/<file>.json``."""
     return json.loads((VECTORS / f"{file}.json").read_text())
 
 

@@ -63,7 +63,7 @@ messages = st.one_of(
 
 @st.composite
 def damaged(draw: st.DrawFn, valid: st.SearchStrategy[bytes]) -> bytes:
-    """Draw valid bytes and hurt them: one byte changed, some cut off, some put in."""
+    """Draw valid bytes and damage them: change a byte, cut some off, or insert some."""
     data = bytearray(draw(valid))
     at = draw(st.integers(0, len(data)))
     match draw(st.integers(0, 3)):

@@ -1,7 +1,7 @@
-# What app developers install, made on every platform.
+# What app developers install, made for every platform and tried on real machines.
 #
-# NOT RUN YET. Only the Linux x86-64 steps are known to work, from `make packages` on a developer's machine. Windows,
-# macOS and Linux arm64 are recipes: their first run is a test of the recipe, not of the product.
+# NOT RUN YET. What `make portable` does is known to work on a developer's machine. The rest is a recipe: its first run
+# is a test of the recipe, not of the product.
 name: packages
 
 on:
@@ -12,53 +12,83 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash -el {0} # with the conda environment
+
 jobs:
-  build:
+  linux-and-windows:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+        with: { environment-name: build, create-args: python=3.11 micromamba }
+      - run: sudo apt-get update && sudo apt-get install -y qemu-user-static wine wine64 gcc-mingw-w64-x86-64-win32
+      - run: make portable
+      - run: make packages PLATFORMS="linux-64 linux-aarch64 win-64"
+      - uses: actions/upload-artifact@v4
+        with: { name: linux-and-windows, path: dist/packages/ }
+
+  macos:
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { runner: ubuntu-22.04, name: linux-x64 } # its glibc 2.35 is the oldest that the program then runs on
-          - { runner: ubuntu-22.04-arm, name: linux-arm64 }
           - { runner: macos-15-intel, name: darwin-x64 }
           - { runner: macos-15, name: darwin-arm64 }
-          - { runner: windows-2025, name: win32-x64 }
     runs-on: ${{ matrix.runner }}
-    permissions:
-      contents: read
-      id-token: write
-      attestations: write
-    defaults:
-      run:
-        shell: bash
     env:
       PYTHONHASHSEED: "1"
       PYTHONNODEBUGRANGES: "1"
       PYTHONPATH: sidecar
-      SOURCE_DATE_EPOCH: "315532800" # Windows programs hold a time
+      MACOSX_DEPLOYMENT_TARGET: "11.0" # for what has no wheel for Intel
+    steps:
+      - uses: actions/checkout@v5
+      # conda's Python has no Python.framework, whose links neither npm nor pip keeps, and runs on older systems.
+      - uses: mamba-org/setup-micromamba@v2
+        with: { environment-name: build, create-args: python=3.11 pip packaging openssl }
+      - run: |
+          python build/frozen_requirements.py darwin > needed.txt
+          OPENSSL_DIR=$CONDA_PREFIX python -m pip install --no-deps --prefer-binary --require-hashes -r needed.txt
+          python -m PyInstaller --noconfirm --workpath .cache/pyinstaller --distpath dist build/kukuri-sidecar.spec
+          python build/smoke.py dist/kukuri-sidecar/kukuri-sidecar
+          python build/packages.py dist/packages dist/kukuri-sidecar --archive
+          python -m pip install --no-index dist/packages/*.whl
+          kukuri-sidecar --selftest
+      - uses: actions/upload-artifact@v4
+        with: { name: "${{ matrix.name }}", path: dist/packages/ }
+
+  windows-tries:
+    needs: linux-and-windows
+    runs-on: windows-2025
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - run: python -m pip install --require-hashes --prefer-binary -r requirements.lock
-      - name: Freeze the folder
-        run: python -m PyInstaller --noconfirm --workpath .cache/pyinstaller --distpath dist build/kukuri-sidecar.spec
-        env:
-          PYINSTALLER_ZLIB_COMPRESSION_LEVEL: "0"
-      - name: Freeze the one file
-        run: python -m PyInstaller --noconfirm --workpath .cache/one --distpath .cache/one/dist build/kukuri-sidecar.spec -- --one-file
-      - name: Start both
-        run: |
-          suffix=${{ runner.os == 'Windows' && '.exe' || '' }}
-          python build/smoke.py "dist/kukuri-sidecar/kukuri-sidecar$suffix"
-          python build/smoke.py ".cache/one/dist/kukuri-sidecar$suffix"
-          python build/packages.py dist/kukuri-sidecar dist/packages --archive --one-file ".cache/one/dist/kukuri-sidecar$suffix"
+        with: { python-version: "3.11" }
+      - uses: actions/download-artifact@v5
+        with: { name: linux-and-windows, path: packages }
+      - run: |
+          npm=$(node -p 'path.resolve(process.execPath, "../node_modules/npm/bin/npm-cli.js")')
+          python tests/packages/install_on_windows.py packages "$(node -p process.execPath)" "$npm"
+
+  arm-tries:
+    needs: linux-and-windows
+    runs-on: ubuntu-24.04-arm
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with: { name: linux-and-windows, path: packages }
+      - run: |
+          tar -xf packages/*-aarch64-unknown-linux-gnu.tar.xz --strip-components=1
+          python3 build/smoke.py ./kukuri-sidecar
+
+  attest:
+    if: github.event_name == 'push'
+    needs: [linux-and-windows, macos, windows-tries, arm-tries]
+    runs-on: ubuntu-24.04
+    permissions: { id-token: write, attestations: write }
+    steps:
+      - uses: actions/download-artifact@v5
+        with: { path: packages }
       - uses: actions/attest-build-provenance@v3
-        if: github.event_name == 'push'
-        with:
-          subject-path: dist/packages/*
-      - uses: actions/upload-artifact@v4
-        with:
-          name: ${{ matrix.name }}
-          path: dist/packages/
+        with: { subject-path: "packages/**/*.*" }

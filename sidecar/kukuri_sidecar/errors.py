@@ -1,14 +1,15 @@
-"""One error taxonomy for every layer.
+"""Errors of all layers.
 
-    SidecarError                      what the host may see: ``kind``, ``code``, ``retryable``, ``details``
+    SidecarError                      sent to the application: ``kind``, ``code``, ``retryable``, ``details``
       10xx  process and profile state
       11xx  peers
       12xx  network
       13xx  topics
       14xx  limits
-    DecodeError                       bytes from outside did not parse; counted, never shown to the host
+    DecodeError                       bytes from outside did not parse; counted, never sent to the application
 
-A kind never changes its meaning (api.md section 10); the text is for humans.
+The meaning of a kind never changes; the text is for people. The first line of a class docstring describes the
+kind in the API reference.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 
 class DecodeError(ValueError):
-    """Bytes that are no valid ``codec`` value; ``offset`` says where the decoder gave up."""
+    """Bytes that are not a valid ``codec`` value; ``offset`` is where decoding failed."""
 
     args: tuple[str, int, str]
 
-    if TYPE_CHECKING:  # the inherited one keeps ``args`` in half the time, and floods are made of these
+    if TYPE_CHECKING:  # the inherited constructor is twice as fast, which counts when a peer floods us
 
         def __init__(self, codec: str, offset: int, reason: str) -> None: ...
 
@@ -30,30 +31,30 @@ class DecodeError(ValueError):
 
     @property
     def codec(self) -> str:
-        """What the bytes should have been."""
+        """Name of the expected format."""
         return self.args[0]
 
     @property
     def offset(self) -> int:
-        """The byte that no valid value has there."""
+        """Position of the first invalid byte."""
         return self.args[1]
 
     @property
     def reason(self) -> str:
-        """What is wrong with it."""
+        """Description of the error."""
         return self.args[2]
 
     def named(self, codec: str) -> DecodeError:
-        """Return the same finding under the name of the codec that contains this one."""
+        """Return the same error under the name of the enclosing codec."""
         return DecodeError(codec, *self.args[1:])
 
 
 class LocalProtocolError(AssertionError):
-    """A protocol core was used against its rules: our own bug, it ends the node loudly."""
+    """A protocol core was used incorrectly. This is a bug in the sidecar and ends the node."""
 
 
 class SidecarError(Exception):
-    """An error the host can act on; ``details`` holds the fields that api.md section 10 names."""
+    """An error that the application can act on; the fields in ``details`` depend on the kind."""
 
     kind: ClassVar[str] = "internal_error"
     code: ClassVar[int] = -32603
@@ -65,7 +66,7 @@ class SidecarError(Exception):
         self.details = details
 
     def to_keep(self) -> Self:
-        """Return the same error without the frames it came through: they would keep all they worked on."""
+        """Remove traceback and causes, whose frames would keep objects alive, and return the error."""
         self.__traceback__ = self.__cause__ = self.__context__ = None
         return self
 
@@ -74,31 +75,31 @@ class SidecarError(Exception):
 
 
 class ParseError(SidecarError):
-    """The frame was no JSON, or broke a framing limit."""
+    """The frame is not valid JSON, is nested too deeply or exceeds 1 MiB; `offset` says where."""
 
     kind, code = "parse_error", -32700
 
 
 class InvalidRequest(SidecarError):
-    """JSON, but no JSON-RPC 2.0 request."""
+    """The JSON is not a valid JSON-RPC 2.0 request; `reason` says why."""
 
     kind, code = "invalid_request", -32600
 
 
 class MethodNotFound(SidecarError):
-    """No such method."""
+    """There is no method of this name."""
 
     kind, code = "method_not_found", -32601
 
 
 class InvalidParams(SidecarError):
-    """Params that the method's schema refuses; ``path`` names the field."""
+    """A param is missing, unknown or invalid; `path` names it, `reason` says why."""
 
     kind, code = "invalid_params", -32602
 
 
 class InternalError(SidecarError):
-    """A bug of ours; the traceback is in the log under ``error_id``."""
+    """A bug in the sidecar. Please report it, with the log line that contains `error_id`."""
 
     kind, code = "internal_error", -32603
 
@@ -107,79 +108,79 @@ class InternalError(SidecarError):
 
 
 class NotInitialized(SidecarError):
-    """Call ``initialize`` first."""
+    """The node is not running yet. Call `initialize` first."""
 
     kind, code = "not_initialized", 1000
 
 
 class AlreadyInitialized(SidecarError):
-    """The node runs; a process serves one profile."""
+    """The node is already running. For another profile, start another process."""
 
     kind, code = "already_initialized", 1001
 
 
 class ProtocolMismatch(SidecarError):
-    """The host asked for an api_version that we do not speak; ``supported`` lists ours."""
+    """The sidecar does not speak the requested `api_version`; `supported` lists the ones it does."""
 
     kind, code = "protocol_mismatch", 1002
 
 
 class Cancelled(SidecarError):
-    """The host cancelled the request."""
+    """The request was cancelled by `$/cancelRequest`, `peer.disconnect` or `identity.rotate`."""
 
     kind, code, retryable = "cancelled", 1003, True
 
 
 class ShuttingDown(SidecarError):
-    """The process is on its way out."""
+    """The process is shutting down. Start a new one."""
 
     kind, code = "shutting_down", 1004
 
 
 class InvalidConfig(SidecarError):
-    """A configuration value was refused; nothing changed. ``field`` and ``index`` name it."""
+    """A configuration value is invalid, and nothing was changed; `field` and `index` name it."""
 
     kind, code = "invalid_config", 1005
 
 
 class EnvLocked(SidecarError):
-    """An environment variable fixes the field."""
+    """An environment variable fixes this `field`. To change it, restart without the variable."""
 
     kind, code = "env_locked", 1006
 
 
 class ProfileInUse(SidecarError):
-    """Another process (``pid``) owns the profile."""
+    """Another process (`pid`) uses this profile. End it, or choose another `data_dir`."""
 
     kind, code, retryable = "profile_in_use", 1007, True
 
 
 class IdentityCorrupt(SidecarError):
-    """The identity file is unreadable or readable by others; it is never replaced."""
+    """The profile's `identity.json` is damaged or readable by other users. Restore it or its mode 0600."""
 
     kind, code = "identity_corrupt", 1008
 
 
 class StorageError(SidecarError):
-    """The disk refused ``operation``."""
+    """The profile cannot be read or written (`operation`). Check free space and permissions."""
 
     kind, code, retryable = "storage_error", 1009, True
 
 
 class UnknownSubscription(SidecarError):
-    """No such subscription."""
+    """There is no such subscription. Create a new one with `events.subscribe`."""
 
     kind, code = "unknown_subscription", 1010
 
 
 class OutcomeUnknown(SidecarError):
-    """The request was interrupted after it may have taken effect."""
+    """The request was interrupted and may have taken effect. Check the state before you repeat it."""
 
     kind, code = "outcome_unknown", 1011
 
 
 class HostIdentity(SidecarError):
-    """The host keeps the key itself: it starts a new process with another one."""
+    """The key belongs to the application. Start a new process with another `secret_key_hex`."""
 
     kind, code = "host_identity", 1012
 
@@ -188,25 +189,25 @@ class HostIdentity(SidecarError):
 
 
 class InvalidPeer(SidecarError):
-    """Not an endpoint id, address or ticket; ``segment`` and ``reason`` say which part."""
+    """This is no endpoint id, `<id>@host:port` or ticket; `segment` and `reason` say what is wrong."""
 
     kind, code = "invalid_peer", 1100
 
 
 class NoAddresses(SidecarError):
-    """Nothing dialable is known for the peer."""
+    """No address is known. Use a ticket, or try again later; `source_errors` says what failed."""
 
     kind, code, retryable = "no_addresses", 1101, True
 
 
 class UnknownPeer(SidecarError):
-    """We have never heard of this endpoint id."""
+    """This node does not know the peer. `peer.list` shows those it knows."""
 
     kind, code = "unknown_peer", 1102
 
 
 class PeerBlocked(SidecarError):
-    """The application blocked this peer."""
+    """The peer is blocked by the application or banned for its faults. `peer.set` can allow it."""
 
     kind, code = "peer_blocked", 1103
 
@@ -215,53 +216,53 @@ class PeerBlocked(SidecarError):
 
 
 class TransportError(SidecarError):
-    """Family of everything that can go wrong between us and one peer."""
+    """Base of all errors of a connection to one peer or server."""
 
 
 class DialTimeout(TransportError):
-    """No address of the peer answered in time; ``tried`` lists them."""
+    """No address of the peer answered in time; `tried` lists them. The peer may be offline."""
 
     kind, code, retryable = "dial_timeout", 1200, True
 
 
 class HandshakeFailed(TransportError):
-    """The peer answered, but the TLS handshake did not complete; ``reason`` is its or our alert."""
+    """The peer answered, but the TLS handshake failed; `reason` says why, if it is known."""
 
     kind, code = "handshake_failed", 1201
 
 
 class IdentityMismatch(TransportError):
-    """The address belongs to another endpoint: ``expected`` and ``found`` (null when it did not say)."""
+    """Another endpoint answers there: `found` (null: unknown), not `expected`. Get a new ticket."""
 
     kind, code = "identity_mismatch", 1202
 
 
 class Refused(TransportError):
-    """The peer refused the connection."""
+    """The peer refused the connection, for instance because it is full. Try again later."""
 
     kind, code, retryable = "refused", 1203, True
 
 
 class Offline(TransportError):
-    """There is no usable network interface."""
+    """There is no usable network, or the discovery source is disabled or does not answer."""
 
     kind, code, retryable = "offline", 1204, True
 
 
 class UdpBlocked(TransportError):
-    """No UDP gets through: a firewall on this machine or in its network is in the way."""
+    """A firewall blocks UDP. Allow UDP for this program, or configure a relay in `relay.urls`."""
 
     kind, code = "udp_blocked", 1205
 
 
 class RelayUnavailable(TransportError):
-    """The relay at ``url`` does not serve us; ``reason`` says why."""
+    """The relay at `url` cannot be used; `reason` says why."""
 
     kind, code, retryable = "relay_unavailable", 1206, True
 
 
 class DnsFailure(TransportError):
-    """A DNS ``server`` did not answer, or badly; ``reason`` says how."""
+    """The DNS `server` gave no usable answer, or a host name does not resolve; `reason` says why."""
 
     kind, code, retryable = "dns_failure", 1207, True
 
@@ -270,25 +271,25 @@ class DnsFailure(TransportError):
 
 
 class UnknownTopic(SidecarError):
-    """The topic is not joined."""
+    """The topic is not joined. Call `topic.join` first."""
 
     kind, code = "unknown_topic", 1300
 
 
 class MessageTooLarge(SidecarError):
-    """The payload exceeds the topic's ``limit`` (bytes); ``size`` is what was given."""
+    """The payload has `size` bytes, but the topic allows only `limit`."""
 
     kind, code = "message_too_large", 1301
 
 
 class ModeMismatch(SidecarError):
-    """A joined topic cannot change ``mode`` or ``max_message_bytes``."""
+    """`mode` and `max_message_bytes` cannot change while the topic is joined. Leave it first."""
 
     kind, code = "mode_mismatch", 1302
 
 
 class NoNeighbors(SidecarError):
-    """Nobody to hand the message to; attempts go on, see ``next_attempt_at_ms``."""
+    """The topic has no neighbour. Publish with `if_isolated: queue`, or after `next_attempt_at_ms`."""
 
     kind, code, retryable = "no_neighbors", 1303, True
 
@@ -297,12 +298,12 @@ class NoNeighbors(SidecarError):
 
 
 class LimitReached(SidecarError):
-    """A bound (``limit``, ``max``) is reached; ``retry_at_ms`` when it is known to fall."""
+    """`limit` is at its maximum, `max`. Try again later, or at `retry_at_ms` if that is given."""
 
     kind, code, retryable = "limit_reached", 1400, True
 
 
 class RateLimited(SidecarError):
-    """Too many calls; try again after ``retry_after_ms``."""
+    """Too many calls in a short time. Try again after `retry_after_ms` milliseconds."""
 
     kind, code, retryable = "rate_limited", 1401, True

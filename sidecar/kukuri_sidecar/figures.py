@@ -1,6 +1,6 @@
-"""What a node tells of itself: its figures and its health (api.md sections 7 and 8).
+"""Structs for the metrics and the health of a node.
 
-``node.insight`` fills these structs, ``rpc`` encodes them as they are, diagnostics read them from inside.
+``node.insight`` fills them, ``rpc`` encodes them as they are, and diagnostics use them internally.
 """
 
 from __future__ import annotations
@@ -16,168 +16,209 @@ def counter(text: str) -> Meta:
 
 
 def gauge(text: str) -> Meta:
-    """Describe a number that is true now."""
+    """Describe a current value."""
     return Meta(description=text, extra={"type": "gauge"})
 
 
 def alias(text: str) -> Meta:
-    """Describe a figure that stands elsewhere too; here under the seed's name."""
+    """Describe a metric that repeats another one under a second name."""
     return Meta(description=text)
 
 
 def by(label: str, text: str) -> Meta:
-    """Describe figures of the same kind by their ``label``."""
+    """Describe metrics of one kind that differ in their ``label``."""
     return Meta(description=text, extra={"label": label})
 
 
-# --- 7 Metrics -------------------------------------------------------------------------------------------
+# --- Metrics ---------------------------------------------------------------------------------------------
 
 
 class Latency(Struct):
-    """How long something took, in milliseconds; percentiles of the last 128 times."""
+    """How long something took, in milliseconds. The percentiles cover the last 128 measurements."""
 
-    count: Annotated[int, counter("How often.")]
-    p50: Annotated[int | None, gauge("Half of them were as fast; null: none yet.")]
-    p95: Annotated[int | None, gauge("19 of 20 were as fast.")]
-    last: Annotated[int | None, gauge("The last one.")]
+    count: Annotated[int, counter("Number of measurements.")]
+    p50: Annotated[int | None, gauge("Median; null: nothing measured yet.")]
+    p95: Annotated[int | None, gauge("95th percentile; null: nothing measured yet.")]
+    last: Annotated[int | None, gauge("Latest measurement; null: none yet.")]
 
 
 class DhtFigures(Struct):
-    """The Mainline DHT, both address families together."""
+    """Mainline DHT, IPv4 and IPv6 together."""
 
-    queries: Annotated[int, counter("Queries sent, a packet each.")]
-    responses: Annotated[int, counter("Answers to them, a packet each.")]
-    timeouts: Annotated[int, counter("Queries that nobody answered.")]
-    errors: Annotated[int, counter("Queries answered by an error, a packet each.")]
-    nodes_good: Annotated[int, gauge("Nodes in the routing table that answered lately.")]
-    nodes_dubious: Annotated[int, gauge("Other nodes in the routing table.")]
-    network_size: Annotated[int | None, gauge("Estimate of all nodes; null: not known yet.")]
-    publishes_ok: Annotated[int, counter("Items and announcements that nodes took.")]
-    publishes_failed: Annotated[int, counter("Items and announcements that no node took.")]
-    requests_served: Annotated[int, counter("Queries of others that we answered.")]
-    requests_limited: Annotated[int, counter("Queries of others left unanswered because they were too many.")]
+    queries: Annotated[int, counter("Queries sent, one packet each.")]
+    responses: Annotated[int, counter("Responses received to these queries.")]
+    timeouts: Annotated[int, counter("Queries that were not answered.")]
+    errors: Annotated[int, counter("Queries that were answered with an error.")]
+    nodes_good: Annotated[int, gauge("Nodes in the routing table that have answered recently.")]
+    nodes_dubious: Annotated[int, gauge("All other nodes in the routing table.")]
+    network_size: Annotated[
+        int | None, gauge("Estimated number of nodes in the whole DHT; null: not known yet.")
+    ]
+    publishes_ok: Annotated[
+        int, counter("Records and topic announcements that were stored by at least one DHT node.")
+    ]
+    publishes_failed: Annotated[int, counter("Records and topic announcements that no DHT node stored.")]
+    requests_served: Annotated[int, counter("Queries of other nodes that this node answered.")]
+    requests_limited: Annotated[
+        int, counter("Queries of other nodes that were ignored because of the rate limit.")
+    ]
 
 
 class LookupFigures(Struct):
-    """Questions to the servers or neighbours of one source."""
+    """Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
 
     queries: Annotated[
-        int, counter("Questions sent: DNS queries, requests to pkarr relays, multicast questions.")
+        int,
+        counter(
+            "Queries sent: to DNS servers, to pkarr relays over HTTPS, or by multicast on the local network."
+        ),
     ]
-    ok: Annotated[int, counter("Answers, also those that say that there is nothing.")]
-    failed: Annotated[int, counter("Questions that could not be sent, were refused or not answered in time.")]
-    last_ok_ms: Annotated[int | None, gauge("Unix time of the last answer.")]
+    ok: Annotated[int, counter("Answers received, including those that say that nothing was found.")]
+    failed: Annotated[int, counter("Queries that could not be sent, were refused or timed out.")]
+    last_ok_ms: Annotated[int | None, gauge("Unix time in milliseconds of the last answer; null: none yet.")]
 
 
 class RendezvousFigures(Struct):
-    """Finding the members of topics."""
+    """Search for members of topics that are not known yet."""
 
-    lookups: Annotated[int, counter("Searches for members.")]
-    candidates: Annotated[int, counter("Addresses and ids found that were worth a try.")]
-    meetings: Annotated[int, counter("Candidates that answered, or were known to be there.")]
-    announces: Annotated[int, counter("Times that we left word where we are.")]
-    merges: Annotated[int, counter("Times that a part of a topic was found that did not know of ours.")]
+    lookups: Annotated[int, counter("Searches started.")]
+    candidates: Annotated[int, counter("Possible members found: addresses or endpoint ids.")]
+    meetings: Annotated[
+        int, counter("Possible members that could be contacted, or that were found by endpoint id.")
+    ]
+    announces: Annotated[int, counter("Successful publications of this node as a member of a topic.")]
+    merges: Annotated[
+        int,
+        counter(
+            "Times that a topic had split into separate groups of members and another group was found again."
+        ),
+    ]
 
 
 class ConnectionFigures(Struct):
-    """Connections to peers; one that is dialled from both sides counts once."""
+    """Connections to peers. Two connections to the same peer count once."""
 
     active: Annotated[int, gauge("Connected peers.")]
-    direct: Annotated[int, gauge("Of these without a relay.")]
-    relay: Annotated[int, gauge("Of these by a relay.")]
-    inbound: Annotated[int, gauge("Of these the ones that dialled us.")]
-    failures: Annotated[dict[str, int], by("kind", "Dials that failed, by error kind.")]
-    handshake_p50_ms: Annotated[int | None, gauge("From dial to connection: half were as fast.")]
-    handshake_p95_ms: Annotated[int | None, gauge("From dial to connection: 19 of 20 were as fast.")]
+    direct: Annotated[int, gauge("Connected peers that are reached directly.")]
+    relay: Annotated[int, gauge("Connected peers that are reached through a relay.")]
+    inbound: Annotated[int, gauge("Connected peers that opened the connection themselves.")]
+    failures: Annotated[dict[str, int], by("kind", "Failed connection attempts, by error kind.")]
+    handshake_p50_ms: Annotated[
+        int | None,
+        gauge("Median time from the start of a dial to the connection, in milliseconds; null: none yet."),
+    ]
+    handshake_p95_ms: Annotated[
+        int | None,
+        gauge(
+            "95th percentile of the time from the start of a dial to the connection, in "
+            "milliseconds; null: none yet."
+        ),
+    ]
 
 
 ConfigOrigin = Literal["default", "bundle", "user", "host", "env"]
 
 
 class BootstrapFigures(Struct):
-    """The peers that the configuration names."""
+    """The peers in `bootstrap_peers` of the configuration."""
 
     source: Annotated[
         ConfigOrigin,
-        Meta(description="The layer that `bootstrap_peers` comes from."),
+        Meta(
+            description="The configuration layer that sets `bootstrap_peers`, see `origins` of `config.get`."
+        ),
     ]
-    dialed: Annotated[int, gauge("Of these the ones that we dialled or that are connected.")]
-    connected: Annotated[int, gauge("Of these the connected ones.")]
+    dialed: Annotated[int, gauge("How many of them were dialled or are connected.")]
+    connected: Annotated[int, gauge("How many of them are connected.")]
 
 
 class GossipFigures(Struct):
-    """All topics together, those we left included."""
+    """Messages of all topics together, including topics that were left."""
 
-    joins: Annotated[int, counter("Topics joined by the host.")]
-    published: Annotated[int, counter("Messages sent by the host.")]
-    received: Annotated[int, counter("Messages received, each once.")]
-    duplicates: Annotated[int, counter("Further copies of them.")]
-    invalid: Annotated[int, counter("Messages refused.")]
-    bytes_in: Annotated[int, counter("Bytes received in gossip streams.")]
-    bytes_out: Annotated[int, counter("Bytes written to gossip streams.")]
-    eager: Annotated[int, gauge("Neighbours that get payloads at once, summed over topics.")]
-    lazy: Annotated[int, gauge("Neighbours that get announcements first, summed over topics.")]
-    grafts: Annotated[int, counter("Announced messages that we had to ask for.")]
-    prunes: Annotated[int, counter("Times that we asked a neighbour for announcements only.")]
+    joins: Annotated[int, counter("Topics joined.")]
+    published: Annotated[int, counter("Messages sent by the application.")]
+    received: Annotated[int, counter("Different messages received.")]
+    duplicates: Annotated[int, counter("Further copies of messages that were already received.")]
+    invalid: Annotated[int, counter("Messages rejected.")]
+    bytes_in: Annotated[int, counter("Bytes received for topics.")]
+    bytes_out: Annotated[int, counter("Bytes sent for topics.")]
+    eager: Annotated[
+        int, gauge("Neighbours that get every message at once (PlumTree eager push), summed over all topics.")
+    ]
+    lazy: Annotated[
+        int,
+        gauge(
+            "Neighbours that only get the ids of new messages (PlumTree lazy push), summed over all topics."
+        ),
+    ]
+    grafts: Annotated[int, counter("Messages that had to be requested, because only their id had arrived.")]
+    prunes: Annotated[int, counter("Times that a neighbour was asked to send only the ids of new messages.")]
 
 
 class RpcFigures(Struct):
-    """The host's side."""
+    """Communication between the application and the sidecar."""
 
-    requests: Annotated[int, counter("Requests and notifications of the host.")]
-    errors: Annotated[int, counter("Requests answered by an error.")]
-    events: Annotated[int, counter("Events handed to the host, `lagged` not counted.")]
-    lagged: Annotated[int, counter("Events lost because the host read too slowly.")]
-    queue_bytes: Annotated[int, gauge("What waits to be read by the host.")]
+    requests: Annotated[int, counter("Requests and notifications received from the application.")]
+    errors: Annotated[int, counter("Requests answered with an error.")]
+    events: Annotated[int, counter("Events sent to the application, without `lagged`.")]
+    lagged: Annotated[int, counter("Events lost because the application read too slowly.")]
+    queue_bytes: Annotated[int, gauge("Bytes that wait until the application reads them.")]
 
 
 class BandwidthFigures(Struct):
-    """All our datagrams, DHT included, over the last seconds; and what a lack of bandwidth has cost."""
+    """Network traffic over the last 5 seconds, and messages held back for lack of bandwidth."""
 
-    up_bytes_per_s: Annotated[int, gauge("Sent.")]
-    down_bytes_per_s: Annotated[int, gauge("Received.")]
-    delayed: Annotated[int, counter("Messages to a peer that waited for their turn.")]
-    shed: Annotated[int, counter("Those of others that were dropped and announced instead.")]
+    up_bytes_per_s: Annotated[int, gauge("Bytes sent per second.")]
+    down_bytes_per_s: Annotated[int, gauge("Bytes received per second.")]
+    delayed: Annotated[int, counter("Messages that had to wait before they were sent to a neighbour.")]
+    shed: Annotated[
+        int,
+        counter("Messages of others that were not passed on to a neighbour in full, only announced to it."),
+    ]
 
 
 class ProcessFigures(Struct):
-    """This process."""
+    """The sidecar process."""
 
-    rss_bytes: Annotated[
-        int | None, gauge("Resident memory; null except on Linux: elsewhere Python knows its peak only.")
-    ]
-    cpu_ms: Annotated[int, counter("Processor time used, all threads.")]
-    open_fds: Annotated[int | None, gauge("Open file descriptors; null on Windows, which has none.")]
+    rss_bytes: Annotated[int | None, gauge("Resident memory in bytes; null except on Linux.")]
+    cpu_ms: Annotated[int, counter("Processor time used by all threads, in milliseconds.")]
+    open_fds: Annotated[int | None, gauge("Open file descriptors; null on Windows.")]
     tasks: Annotated[int, gauge("Tasks on the event loop.")]
     loop_lag_p99_ms: Annotated[
-        int, gauge("How late the event loop was, 99 of 100 times in the last 5 minutes, at most.")
+        int, gauge("99th percentile of the delay of the event loop over the last 5 minutes, in milliseconds.")
     ]
 
 
 class Level(Struct):
-    """How full something with a bound is."""
+    """Usage of one limit."""
 
-    used: Annotated[int, gauge("Fill level; where there are several of a kind, of the fullest.")]
-    max: Annotated[int, gauge("The bound.")]
+    used: Annotated[
+        int,
+        gauge(
+            "Current value. If there are several objects of the kind, such as queues, that of "
+            "the fullest one."
+        ),
+    ]
+    max: Annotated[int, gauge("Maximum.")]
 
 
 class Figures(Struct):
-    """Counters only grow while the process lives; hosts subtract."""
+    """All metrics. Counters only grow while the process runs; subtract two readings to get a rate."""
 
-    since_ms: Annotated[int, gauge("Unix time at which counting began.")]
-    peers_discovered: Annotated[
-        int, counter("Peers that some source, other than the host or the peer itself, told us of.")
+    since_ms: Annotated[int, gauge("Unix time in milliseconds at which the counters started.")]
+    peers_discovered: Annotated[int, counter("Peers found by discovery or named by other peers.")]
+    dht_queries: Annotated[int, alias("Same as `dht.queries`.")]
+    dns_queries: Annotated[int, alias("Same as `dns.queries`.")]
+    connection_attempts: Annotated[
+        int, counter("Connection attempts; one attempt tries all addresses of a peer.")
     ]
-    dht_queries: Annotated[int, alias("As `dht.queries`.")]
-    dns_queries: Annotated[int, alias("As `dns.queries`.")]
-    connection_attempts: Annotated[int, counter("Dials, each to all addresses of a peer.")]
-    successful_connections: Annotated[int, counter("Dials that led to an authenticated connection.")]
+    successful_connections: Annotated[int, counter("Connection attempts that succeeded.")]
     discovery_latency: Annotated[
-        int | None, alias("Milliseconds until a source found the peer it was last asked for; null: none yet.")
+        int | None, alias("Milliseconds that the last successful search for a peer took; null: none yet.")
     ]
-    message_count: Annotated[int, counter("Messages delivered to the host.")]
+    message_count: Annotated[int, counter("Messages delivered to the application.")]
     discovery_latency_ms: Annotated[
-        dict[str, Latency], by("source", "By source: how long until it found a peer.")
+        dict[str, Latency], by("source", "How long it took to find a peer, by discovery source.")
     ]
     dht: DhtFigures
     dns: LookupFigures
@@ -192,76 +233,118 @@ class Figures(Struct):
     process: ProcessFigures
     limits: Annotated[
         dict[str, Level],
-        by("limit", "Everything that can fill up, by the name that `limit_reached` gives it."),
+        by("limit", "Usage of every limit, by the name that the error `limit_reached` gives in `limit`."),
     ]
 
 
-# --- 8 Health --------------------------------------------------------------------------------------------
+# --- Health ----------------------------------------------------------------------------------------------
 
 State = Literal["disabled", "idle", "starting", "ok", "degraded", "failed"]
 Overall = Literal["ok", "degraded", "down"]
 
 
 class Component(Struct):
-    """One part of the sidecar and its surroundings."""
+    """Health of one part of the node."""
 
-    state: Annotated[State, Meta(description="`idle`: nothing to do, and nothing wrong.")]
-    since_ms: Annotated[int, Meta(description="Unix time at which it came into this state.")]
-    detail: Annotated[str, Meta(description="English text for a person.")]
-    last_error: Annotated[str | None, Meta(description="Error kind, while something is wrong.")]
+    state: Annotated[
+        State,
+        Meta(description="State of this part; `components` explains the values."),
+    ]
+    since_ms: Annotated[
+        int, Meta(description="Unix time in milliseconds since which it has been in this state.")
+    ]
+    detail: Annotated[str, Meta(description="Explanation, as English text.")]
+    last_error: Annotated[
+        str | None, Meta(description="Error kind while there is a problem, otherwise null.")
+    ]
 
 
 class Components(Struct):
-    """All parts, always."""
+    """The parts of the node, each with its state. `ok`: works. `idle`: nothing to do, and no problem.
+    `starting`: not ready yet. `degraded`: works with limitations. `failed`: does not work. `disabled`:
+    switched off.
+    """
 
-    dht: Component
-    dns: Component
-    pkarr: Component
-    relay: Component
-    local: Component
-    udp: Component
-    peers: Component
-    topics: Component
-    messages: Component
-    storage: Component
-    rpc: Component
+    dht: Annotated[Component, Meta(description="Mainline DHT: ok with at least 8 nodes that answer.")]
+    dns: Annotated[Component, Meta(description="Search for peers by DNS: ok if a DNS server answers.")]
+    pkarr: Annotated[Component, Meta(description="Search for peers at pkarr relays: ok if a relay answers.")]
+    relay: Annotated[
+        Component, Meta(description="The relays in `relay.urls`: ok if one of them serves this node.")
+    ]
+    local: Annotated[
+        Component, Meta(description="Discovery on the local network: ok if multicast packets arrive.")
+    ]
+    udp: Annotated[Component, Meta(description="UDP: ok if packets are sent and received.")]
+    peers: Annotated[Component, Meta(description="Connections: ok with at least one connected peer.")]
+    topics: Annotated[Component, Meta(description="Topics: ok if every joined topic has a neighbour.")]
+    messages: Annotated[
+        Component,
+        Meta(
+            description="Message flow: degraded for a minute after events were lost or `topic.publish` was "
+            "rate limited."
+        ),
+    ]
+    storage: Annotated[Component, Meta(description="The profile: ok if the last write succeeded.")]
+    rpc: Annotated[
+        Component,
+        Meta(
+            description="The connection to the application: degraded or failed if the application reads too "
+            "slowly or not at all."
+        ),
+    ]
 
 
 class PeerHealth(Struct):
     """Connected peers."""
 
-    connected: Annotated[int, Meta(description="Peers with a live connection.")]
-    direct: Annotated[int, Meta(description="Of these without a relay.")]
-    relay: Annotated[int, Meta(description="Of these by a relay.")]
-    max: Annotated[int, Meta(description="`max_peers`.")]
+    connected: Annotated[int, Meta(description="Number of connected peers.")]
+    direct: Annotated[int, Meta(description="How many of them are reached directly.")]
+    relay: Annotated[int, Meta(description="How many of them are reached through a relay.")]
+    max: Annotated[
+        int, Meta(description="Maximum number of connected peers, `max_peers` in the configuration.")
+    ]
 
 
 class TopicHealth(Struct):
-    """Topics by state."""
+    """Number of topics in each state."""
 
-    joined: Annotated[int, Meta(description="With at least one neighbour.")]
-    joining: Annotated[int, Meta(description="In their first attempt.")]
-    isolated: Annotated[int, Meta(description="Without a neighbour; attempts go on.")]
-    paused: Annotated[int, Meta(description="Kept, but not joined.")]
+    joined: Annotated[int, Meta(description="Topics with at least one neighbour.")]
+    joining: Annotated[int, Meta(description="Topics that are looking for their first neighbour.")]
+    isolated: Annotated[int, Meta(description="Topics without a neighbour; the search continues.")]
+    paused: Annotated[int, Meta(description="Topics left with `forget: false`.")]
 
 
 class MessageHealth(Struct):
-    """The flow of messages."""
+    """Rate of messages, over all topics."""
 
-    in_per_s_1m: Annotated[float, Meta(description="Received per second, over the last minute.")]
-    out_per_s_1m: Annotated[float, Meta(description="Published per second, over the last minute.")]
-    last_received_ms: Annotated[int | None, Meta(description="Unix time of the last one.")]
+    in_per_s_1m: Annotated[
+        float, Meta(description="Messages received per second, averaged over the last minute.")
+    ]
+    out_per_s_1m: Annotated[
+        float, Meta(description="Messages sent per second, averaged over the last minute.")
+    ]
+    last_received_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds of the last received message; null: none yet."),
+    ]
 
 
 class Health(Struct):
-    """How we are."""
+    """Health of the node and of its parts."""
 
     overall: Annotated[
         Overall,
-        Meta(description="`down`: nobody can be reached; `degraded`: a component is `degraded` or `failed`."),
+        Meta(
+            description="`ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. "
+            "`down`: no peer can be reached."
+        ),
     ]
     online: Annotated[
-        Literal["offline", "local_only", "online"], Meta(description="How far our packets are known to get.")
+        Literal["offline", "local_only", "online"],
+        Meta(
+            description="`online`: a peer or relay on the internet is connected. `local_only`: there is a "
+            "network, but no such connection yet. `offline`: no network."
+        ),
     ]
     components: Components
     peers: PeerHealth

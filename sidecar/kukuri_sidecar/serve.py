@@ -1,7 +1,7 @@
-"""The ``serve`` commands: a process that serves a network instead of a host.
+"""The ``serve`` commands: each runs a server for a private network instead of serving a host application.
 
-Each prints one line of JSON with its addresses and ends with stdin or a SIGTERM, as every sidecar.
-Imports are those of one mode: nobody else pays for them.
+It prints one line of JSON with its addresses and ends on SIGTERM or when stdin closes, like every sidecar.
+Only the modules of the chosen server are imported.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rpc.lifetime import EndWatch
 
     Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
-    """Starts the servers; returns what the line says. Raises InvalidConfig or OSError."""
+    """Starts the servers; returns the content of the JSON line. Raises InvalidConfig or OSError."""
 
 EXIT_USAGE = 2
 DESCRIPTION = "Prints one line of JSON with its addresses and serves until stdin closes or a SIGTERM."
 DEFAULT_ORIGIN = "iroh.test."  # RFC 6761: never a real domain
-DEFAULT_RELAYED_BYTES_PER_S = 1_048_576  # ours: a hundred times what a lively topic needs
-DEFAULT_PUTS_PER_S = 10  # of one host: so many write every five minutes behind one address of an office
+DEFAULT_RELAYED_BYTES_PER_S = 1_048_576  # a hundred times what a busy topic needs
+DEFAULT_PUTS_PER_S = 10  # per IP address: enough for 3,000 endpoints that write every five minutes
 
 
 def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -101,7 +101,7 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
 
 
 def run(arguments: argparse.Namespace, runner: Callable[[], asyncio.Runner]) -> int:
-    """Serve, then end the process. Returns an exit code when it could not begin."""
+    """Serve, then exit the process. Returns an exit code only if the start failed."""
     from kukuri_sidecar.rpc.lifetime import EndWatch
 
     end = EndWatch(0, os.getppid())
@@ -117,7 +117,7 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
 
     from kukuri_sidecar.errors import InvalidConfig
 
-    end.on_end(partial(os._exit, 0))  # nothing is to be saved, and nobody to be told
+    end.on_end(partial(os._exit, 0))  # there is nothing to save and no peer to notify
     start = {"dht": _dht, "relay": _relay}.get(arguments.mode, _records)
     async with anyio.create_task_group() as tasks:
         try:

@@ -1,6 +1,6 @@
-"""Attacks on a living node, a program for each row of the threat table, judged by what honest peers see.
+"""Attacks on a running node, one program per threat, judged by what honest peers observe.
 
-`street` is the network, `gang` drives hostile endpoints, `floods`, `intruders` and `members` are the attacks,
-`arena` lets one of them loose on a `victim` among honest peers, `report` does so for all (`make adversary`).
+`street` is the network; `gang` drives hostile endpoints; `floods`, `intruders` and `members` are the attacks;
+`arena` runs one of them against a `victim` among honest peers; `report` runs all of them (`make adversary`).
 `liars` surround a key in the DHT, for `tests/interop/test_dht_liars.py`.
 """

@@ -1,4 +1,4 @@
-"""Lets one attack loose on a victim among honest peers, and measures what becomes of all of them."""
+"""Runs one attack on a victim among honest peers and measures the effect on the victim and on the peers."""
 
 from __future__ import annotations
 
@@ -25,60 +25,60 @@ from peers.sidecar import ROOT, Sidecar, node
 from peers.swarm import TOPIC, Member, form, history_of, talking, until_complete
 
 HONEST_RUSTS = HONEST_SIDECARS = 2
-TALK_EVERY_S = 0.2  # each of the five
+TALK_EVERY_S = 0.2  # publish interval of each of the five honest peers
 SETTLE_S = 1.0
-CALM_S = 4.0  # before the attack: what it is compared with
+CALM_S = 4.0  # measured before the attack, as the baseline
 DIAL_EVERY_S = 0.5
 LOOK_EVERY_S = 0.02
-UNANSWERED_MS = 10_000.0  # after so long a Rust peer's answer is given up
-DELIVERED_WITHIN_S = 15.0  # after the attack
+UNANSWERED_MS = 10_000.0  # an answer of a Rust peer counts as lost after this time
+DELIVERED_WITHIN_S = 15.0  # after the end of the attack
 BACK_WITHIN_S = 60.0
-BACK_SHARE = 1.10  # trust.md G6
+BACK_SHARE = 1.10  # memory may end at most 10 % above its size before the attack
 ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{ROOT / 'sidecar'}:{ROOT / 'tests'}"}
-NICE = "5"  # attackers: the machine's two cores are the victim's first
+NICE = "5"  # for attackers, so that the victim gets the machine's two cores first
 
 
 @dataclass(frozen=True)
 class Conditions:
-    """What the victim is like, and its host."""
+    """Configuration of the victim and behaviour of its host."""
 
     is_rust: bool = False
     config: dict[str, Any] = field(default_factory=dict)  # of a sidecar
-    limits: dict[str, int] = field(default_factory=dict)  # of a sidecar, once it has been warmed up
-    is_busy: bool = False  # the host publishes 1,000 messages a second, before the attack too
-    company: str = ""  # who is there before the attack, which is compared with that time
-    is_mute: bool = False  # it reads nothing
-    is_guarded: bool = False  # it is asked about every stranger, and lets nobody in but the honest
+    limits: dict[str, int] = field(default_factory=dict)  # set on a sidecar after its warm-up
+    is_busy: bool = False  # the host publishes 1,000 messages a second, also during the baseline
+    company: str = ""  # an attack that already runs during the baseline, to compare with
+    is_mute: bool = False  # the host stops reading stdout
+    is_guarded: bool = False  # the host is asked about every unknown peer and admits only the honest ones
 
 
 @dataclass
 class Outcome:
-    """What one victim went through."""
+    """Measurements of one victim."""
 
-    delivered: float = 0.0  # share of honest messages, over all honest receivers
+    delivered: float = 0.0  # share of honest messages that arrived, over all honest receivers
     lost: int = 0
-    calm_p99_ms: float = 0.0  # before the attack
+    calm_p99_ms: float = 0.0  # baseline, before the attack
     latency_p99_ms: float = 0.0
     newcomers: dict[str, float] = field(default_factory=dict)
-    dials_s: list[float] = field(default_factory=list)  # the victim's own, to somebody new; inf: in vain
+    dials_s: list[float] = field(default_factory=list)  # seconds per dial to a new peer; inf: failed
     rss_before_mib: float = 0.0
     rss_peak_mib: float = 0.0
     rss_after_mib: float = 0.0
-    back_after_s: float | None = None  # None: not within a minute
+    back_after_s: float | None = None  # seconds; None: not within a minute
     answer_p999_ms: float = 0.0
     cpu_share: float = 0.0
     amplification: float = 0.0
     attack: dict[str, float | str] = field(default_factory=dict)
-    honest_neighbors: float = 0.0  # share of the time with at least two
-    figures: dict[str, Any] = field(default_factory=dict)  # of a sidecar: its `metrics.get` after the attack
+    honest_neighbors: float = 0.0  # share of the time with at least two honest neighbors
+    figures: dict[str, Any] = field(default_factory=dict)  # `metrics.get` of a sidecar after the attack
     bystander_packets: int = 0
-    exit_s: float | None = None  # of a sidecar whose host read nothing, after the end of its stdin
+    exit_s: float | None = None  # seconds from the end of stdin to the exit, if the host read nothing
     is_dead: bool = False
 
 
 @dataclass
 class Look:
-    """What is read again and again while the attack runs."""
+    """Values that are sampled while the attack runs."""
 
     rss_mib: list[float] = field(default_factory=list)
     answers_ms: list[float] = field(default_factory=list)
@@ -87,7 +87,7 @@ class Look:
 
 @asynccontextmanager
 async def party(place: Street, victim: Conditions) -> AsyncIterator[list[Member]]:
-    """Start the victim and the honest peers, each on a host of its own; the first is the victim."""
+    """Start the victim and the honest peers, each on its own host; the victim comes first in the list."""
     async with AsyncExitStack() as stack:
         kinds = [victim.is_rust, *[True] * HONEST_RUSTS, *[False] * HONEST_SIDECARS]
         members = []
@@ -108,7 +108,10 @@ async def party(place: Street, victim: Conditions) -> AsyncIterator[list[Member]
 
 
 async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: Conditions) -> Outcome:
-    """Run one attack; set ``is_over`` once only the victim's memory is waited for: others may be attacked."""
+    """Run one attack and return its outcome.
+
+    Sets ``is_over`` when only the victim's memory is still being observed: the next attack may start then.
+    """
     outcome, is_mute, busy = Outcome(), conditions.is_mute, anyio.CancelScope()
     with street() as place, ExitStack() as stack:
         heard, visitor, home = stack.enter_context(ear(place.host())), place.host(), place.host()
@@ -131,7 +134,7 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
                     guards.start_soon(_publish, victim, attack, busy)
                 await anyio.sleep(SETTLE_S)
                 calm_since = time.time()
-                async with anyio.create_task_group() as tasks:  # others come and go, attack or not
+                async with anyio.create_task_group() as tasks:  # honest peers come and go, too
                     where = victim.member.host.address
                     tasks.start_soon(_dial, victim, friend, [])
                     if conditions.company:
@@ -184,14 +187,14 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
 
 
 def _mute(victim: Victim) -> None:
-    """Let the victim's host hang: it reads nothing and says nothing any more."""
+    """Let the victim's host hang: it neither reads nor writes any more."""
     assert isinstance(victim.member.host, Sidecar)
     victim.member.host.stop_reading()
     victim.member.is_stopped = True
 
 
 async def _leave(victim: Victim) -> float:
-    """Close the victim's stdin; return how long the process lives on."""
+    """Close the victim's stdin; return how many seconds the process lives on."""
     process = victim.member.host.process
     assert process.stdin is not None
     begun = time.monotonic()
@@ -201,7 +204,7 @@ async def _leave(victim: Victim) -> float:
 
 
 async def _guard(victim: Victim, honest: set[str], *, task_status: TaskStatus[None]) -> None:
-    """Answer for the host who may come in."""
+    """Answer the victim's admission questions for its host: only honest peers are let in."""
     host = victim.member.host
     assert isinstance(host, Sidecar)
     await host.call("provider.register", name="door", kinds=["admission"])
@@ -223,14 +226,14 @@ async def _watch(victim: Victim, honest: set[str], look: Look, is_mute: bool) ->
             look.answers_ms.append(await victim.answer_ms())
             if turn % 10 == 0:
                 look.neighbors.append(len(await victim.neighbors() & honest))
-        except* PeerTimeout:  # a finding, too
+        except* PeerTimeout:  # a timeout is a result of the trial, too
             look.answers_ms.append(UNANSWERED_MS)
         turn += 1
         await anyio.sleep(LOOK_EVERY_S)
 
 
 async def _dial(victim: Victim, friend: RustPeer, took_s: list[float]) -> None:
-    """Let the victim connect to somebody who has nothing to do with the topic, again and again."""
+    """Let the victim connect to a peer outside the topic, again and again."""
     while True:
         try:
             took_s.append(await victim.dial_s(friend.address))
@@ -240,7 +243,7 @@ async def _dial(victim: Victim, friend: RustPeer, took_s: list[float]) -> None:
 
 
 async def _publish(victim: Victim, label: str, scope: anyio.CancelScope) -> None:
-    """Make the topic busy until ``scope`` is cancelled; these messages are not judged."""
+    """Publish until ``scope`` is cancelled, to keep the topic busy; these messages are not judged."""
     number, host = 0, victim.member.host
     with scope:
         while True:
@@ -256,7 +259,7 @@ async def _publish(victim: Victim, label: str, scope: anyio.CancelScope) -> None
 async def let_loose(
     name: str, victim: str, seconds: float, figures: dict[str, Any], prefix: Sequence[str] = ()
 ) -> None:
-    """Run an attack on ``id@host:port`` in a process of its own; add what it tells to ``figures``."""
+    """Run an attack on ``id@host:port`` in a separate process; add the figures it prints to ``figures``."""
     endpoint_id, _, address = victim.partition("@")
     command = [*prefix, "nice", "-n", NICE, sys.executable, "-m", "adversary.attacker"]
     command += [name, endpoint_id, address, TOPIC, str(seconds)]
@@ -267,7 +270,7 @@ async def let_loose(
 
 
 def _judge(outcome: Outcome, history: History, calm_since: float, begun: float) -> None:
-    """Count honest messages and honest receivers; what attackers said is not ours to count."""
+    """Count the deliveries of honest messages to honest receivers; messages of attackers are ignored."""
     _, calm = _deliveries(history, calm_since, begun)
     wanted, times = _deliveries(history, begun, inf)
     outcome.lost = wanted - len(times)
@@ -276,7 +279,7 @@ def _judge(outcome: Outcome, history: History, calm_since: float, begun: float) 
 
 
 def _deliveries(history: History, since: float, until: float) -> tuple[int, list[float]]:
-    """Return how many deliveries of what was said then were due, and how long each took that came."""
+    """Return how many deliveries were due for messages of the interval, and the delay of each that came."""
     published = {m: fact.at for m, fact in history.published().items() if since <= fact.at < until}
     authors = {m: fact.member for m, fact in history.published().items()}
     first: dict[tuple[str, bytes], float] = {}
@@ -287,6 +290,6 @@ def _deliveries(history: History, since: float, until: float) -> tuple[int, list
 
 
 def quantile(values: Sequence[float], share: float) -> float:
-    """Return the value that ``share`` of all do not exceed; 0 of none."""
+    """Return the smallest value that at least ``share`` of all values do not exceed; 0 if there are none."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(len(ordered) * share))] if ordered else 0.0

@@ -1,6 +1,6 @@
 """One attack as a process: `python -m adversary.attacker NAME ENDPOINT_ID IP:PORT TOPIC SECONDS`.
 
-Prints its own figures as JSON when the time is over.
+Prints its own figures as JSON at the end.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ PATIENCE_S = 5.0
 
 
 def newcomers(target: Target, seconds: float) -> dict[str, float | str]:
-    """Knock as an honest stranger does, twice a second; return how many got in within 3 s, and the times."""
+    """Dial twice a second as honest new peers do; return how many got in within 3 s, and how long it took."""
     times: list[float] = []
     tried = 0
     end = time.monotonic() + seconds
@@ -67,7 +67,7 @@ ATTACKS: dict[str, Attack] = {
 
 
 def main() -> None:
-    """Attack."""
+    """Run the attack that the arguments name."""
     name, endpoint_id, address, topic_id, seconds = sys.argv[1:]
     target = Target(
         EndpointId.from_hex(endpoint_id),

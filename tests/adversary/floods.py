@@ -1,4 +1,4 @@
-"""Attacks of strangers: datagrams with forged senders, and handshakes that never end."""
+"""Attacks without a proven key: datagrams with forged senders, and handshakes that never complete."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MULTICAST = ("224.0.0.251", 5353)
 
 
 class Forger:
-    """Sends datagrams from any address of the crowd; what comes back is counted by the network card."""
+    """Sends datagrams from any address of the crowd; the replies are counted by the network card."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
@@ -39,7 +39,7 @@ class Forger:
         self.sent = 0
 
     def send(self, data: bytes) -> None:
-        """Send as anybody."""
+        """Send with a random source address."""
         info = struct.pack("=i4s4x", 0, socket.inet_aton(self.target.crowd(RNG.randrange(SOURCES))))
         self.socket.sendmsg([data], [(socket.IPPROTO_IP, IP_PKTINFO, info)], 0, self.target.address)
         self.sent += 1
@@ -58,7 +58,7 @@ def paced(per_s: float, seconds: float) -> Iterator[int]:
 
 
 def hello(target: Target) -> tuple[bytes, bytes]:
-    """Return a genuine ClientHello for the victim, and the connection id that it names as its source."""
+    """Return a genuine ClientHello for the victim, and the source connection id in it."""
     core = EndpointCore(SecretKey(RNG.randbytes(32)), alpns=[ALPN], limits=QuicLimits(), rng=RNG)
     now = time.monotonic()
     quic = core.dial(target.endpoint_id, ALPN, [target.address], now, now + 60)._quic
@@ -67,7 +67,7 @@ def hello(target: Target) -> tuple[bytes, bytes]:
 
 
 def initials(target: Target, seconds: float) -> dict[str, float | str]:
-    """4,000 first packets a second, each from somebody else, each worth a handshake."""
+    """4,000 Initial packets a second, each from another address, each starting a handshake."""
     message, source_cid = hello(target)
     flights = []
     for _ in range(4_000):
@@ -80,7 +80,7 @@ def initials(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def garbage(target: Target, seconds: float) -> dict[str, float | str]:
-    """10,000 datagrams a second that mean nothing: noise, stray headers, cut and nested bencode."""
+    """10,000 meaningless datagrams a second: noise, stray headers, truncated and nested bencode."""
     noise = [
         *(RNG.randbytes(RNG.randrange(1, 1_400)) for _ in range(500)),
         *(bytes([0x40 | RNG.randrange(64)]) + RNG.randbytes(60) for _ in range(500)),
@@ -95,7 +95,7 @@ def garbage(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def reflection(target: Target, seconds: float) -> dict[str, float | str]:
-    """Small questions in the name of others: DHT queries, unknown QUIC versions, strays that want a reset."""
+    """Small requests with forged senders: DHT queries, unknown QUIC versions, stateless reset triggers."""
     where = DhtTarget(bytes(20))
     questions = [
         encode(krpc.Query(b"aa", DhtNodeId(RNG.randbytes(20)), args))
@@ -112,7 +112,7 @@ def reflection(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def multicasts(target: Target, seconds: float) -> dict[str, float | str]:
-    """5,000 multicasts a second: questions and endpoints that do not exist."""
+    """5,000 multicast datagrams a second: queries, and announcements of endpoints that do not exist."""
     messages = [encode_question()] + [
         encode_record(LocalRecord(SecretKey(RNG.randbytes(32)).endpoint_id, (SocketAddr("10.202.1.1", 9),)))
         for _ in range(1_000)
@@ -125,7 +125,7 @@ def multicasts(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def bombs(target: Target, seconds: float) -> dict[str, float | str]:
-    """Small messages that cost a careless parser much: nested, endless, 63 long names by pointers."""
+    """Small messages that cost a careless parser much: deep nesting, no end, 63 long names by pointers."""
     forger = Forger(target)
     head = b"\0\0\x84\0\0\0\0\x40\0\0\0\0"
     name = b"\x01a" * 120 + b"\0"
@@ -154,7 +154,7 @@ def _multicaster() -> socket.socket:
 
 
 class Dripper:
-    """One handshake that never ends: half a hello, then a ping now and then."""
+    """One handshake that never completes: half a ClientHello, then an occasional PING."""
 
     def __init__(self, target: Target, number: int) -> None:
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
@@ -163,7 +163,7 @@ class Dripper:
         self.begin(RNG.randbytes(8), b"")
 
     def begin(self, cid: bytes, token: bytes) -> None:
-        """Send the first half of a hello."""
+        """Send the first half of a ClientHello."""
         message, self.source_cid = hello(self.target)
         self.cid, self.token, self.number = cid, token, 0
         self.target_cid = cid
@@ -183,7 +183,7 @@ class Dripper:
         self.socket.sendto(data, self.target.address)
 
     def listen(self) -> None:
-        """Obey a Retry: this sender is where it says."""
+        """Answer a Retry: the address of this sender is genuine."""
         try:
             data = self.socket.recv(2_048)
         except (BlockingIOError, ConnectionRefusedError):
@@ -194,7 +194,7 @@ class Dripper:
 
 
 def drips(target: Target, seconds: float) -> dict[str, float | str]:
-    """64 handshakes of 16 addresses that are kept half open, begun anew whenever five seconds are over."""
+    """Keep 64 handshakes from 16 addresses half open; each starts again after five seconds."""
     drippers = [Dripper(target, number) for number in range(64)]
     begun = 0
     for tick in paced(10, seconds):

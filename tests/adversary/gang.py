@@ -1,6 +1,6 @@
-"""Hostile endpoints by the dozen: real handshakes with keys of their own, then anything at all. Synchronous.
+"""Hostile endpoints that complete real handshakes with their own keys, then send arbitrary data. Synchronous.
 
-An `Intruder` lives at one address of the crowd. What it does with what it hears is up to the attack.
+An `Intruder` uses one address of the crowd. The attack decides how it reacts to received data.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 RNG = SystemRandom()
 RECEIVE_BYTES = 65_536
-PROOF_BITS = 8  # what an honest newcomer has worked for: 20 ms
+PROOF_BITS = 8  # proof of work of an honest new peer, about 20 ms
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Who is attacked."""
+    """The attacked endpoint and topic."""
 
     endpoint_id: EndpointId
     address: tuple[str, int]
@@ -39,29 +39,30 @@ class Target:
 
     @property
     def is_local(self) -> bool:
-        """Say whether all of it happens on loopback."""
+        """Say whether the attack runs on loopback only."""
         return self.address[0].startswith("127.")
 
     @property
     def bystander(self) -> str:
-        """Return the address of somebody who has nothing to do with it: host 2 of a street."""
+        """Return the address of an uninvolved host: host 2 of a street."""
         return "127.204.0.1" if self.is_local else "10.202.2.1"
 
     def crowd(self, number: int) -> str:
-        """Return an address of the crowd around it: neighbours in number live in different /24s."""
+        """Return an address of the crowd; consecutive numbers are in different /24s."""
         network = "127.203" if self.is_local else CROWD
         return f"{network}.{number % 250}.{1 + number // 250 % 250}"
 
 
 def hear(data: bytes) -> None:
-    """Ignore what the victim says."""
+    """Ignore data from the victim."""
 
 
 @dataclass(eq=False)
 class Intruder:
-    """One endpoint. ``hears`` gets what arrives in streams; without ``reads`` it gives no credit back.
+    """One hostile endpoint.
 
-    Its key costs it ``proof_bits`` of work.
+    ``hears`` gets the received stream data. Without ``reads`` it never extends the victim's flow control
+    credit. Its key has ``proof_bits`` bits of proof of work.
     """
 
     host: str
@@ -93,7 +94,7 @@ class Intruder:
 
     @property
     def is_in(self) -> bool:
-        """Say whether a connection to the victim lives."""
+        """Say whether the connection to the victim is open."""
         return (
             self.connection is not None
             and not self.connection.is_closed
@@ -106,7 +107,7 @@ class Intruder:
         return self.connection in self.core.connections and not self.is_in
 
     def dial(self, target: Target, within_s: float = 5.0, alpn: str = ALPN) -> None:
-        """Begin a handshake; whoever was in before comes back as somebody else, for a key costs nothing."""
+        """Start a handshake; an endpoint that was connected before uses a new key, for keys cost nothing."""
         if self.connection is not None:
             self._be_born()
         now = time.monotonic()
@@ -115,27 +116,27 @@ class Intruder:
         self.pump(now)
 
     def say(self, topic_id: TopicId, *messages: GossipMessage) -> None:
-        """Send gossip in the topic's stream."""
+        """Send gossip messages on the topic's stream."""
         self.say_raw(topic_id, b"".join(frame(encode(message), 1 << 20) for message in messages))
 
     def say_raw(self, topic_id: TopicId, data: bytes) -> None:
-        """Write anything into the topic's stream."""
+        """Write raw bytes to the topic's stream."""
         assert self.connection is not None
         if topic_id not in self._streams:
             self._streams[topic_id] = self.connection.open_uni()
             data = stream_header(topic_id) + data
         try:
             self.connection.send(self._streams[topic_id], data, is_end=False)
-        except LocalProtocolError:  # the victim stopped the stream: the next word opens another one
+        except LocalProtocolError:  # the victim stopped the stream: the next write opens a new one
             del self._streams[topic_id]
 
     @property
     def backlog(self) -> int:
-        """Bytes that the victim has not acknowledged."""
+        """Return how many sent bytes the victim has not acknowledged."""
         return self.connection.backlog(None) if self.connection else 0
 
     def receive(self) -> None:
-        """Read whatever is there."""
+        """Read all datagrams that are waiting."""
         batch = []
         while True:
             try:
@@ -150,7 +151,7 @@ class Intruder:
             self.pump(now)
 
     def pump(self, now: float) -> None:
-        """Let timers run and send what is due."""
+        """Run due timers and send what is due."""
         core = self.core
         if now >= core.deadline():
             core.on_deadline(now)
@@ -175,7 +176,7 @@ class Intruder:
 
 
 class Gang:
-    """Several intruders and one loop."""
+    """Several intruders in one event loop."""
 
     def __init__(self, members: Iterable[Intruder] = ()) -> None:
         self.members: list[Intruder] = []
@@ -185,21 +186,21 @@ class Gang:
             self.add(member)
 
     def add(self, member: Intruder) -> Intruder:
-        """Take one more in."""
+        """Add an intruder."""
         self.members.append(member)
         self._by_fd[member.socket.fileno()] = member
         self._poll.register(member.socket, select.EPOLLIN)
         return member
 
     def remove(self, member: Intruder) -> None:
-        """Let one go without a word."""
+        """Remove an intruder without closing its connection."""
         self.members.remove(member)
         del self._by_fd[member.socket.fileno()]
         self._poll.unregister(member.socket)
         member.socket.close()
 
     def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
-        """Serve everybody for some time; say whether ``until`` came true."""
+        """Serve all intruders for ``seconds`` or until ``until`` is true; return whether it became true."""
         end = time.monotonic() + seconds
         for turn in itertools.count():
             now = time.monotonic()
@@ -216,7 +217,7 @@ class Gang:
         return False
 
     def enter(self, target: Target, within_s: float = 6.0) -> int:
-        """Let everybody dial, eight at a time; return how many got in."""
+        """Let all intruders dial, eight at a time; return how many were admitted."""
         waiting = [member for member in self.members if not member.is_in]
         end = time.monotonic() + within_s
         while waiting and time.monotonic() < end:
@@ -228,9 +229,9 @@ class Gang:
 
 
 def shown(**figures: float | str) -> dict[str, float | str]:
-    """Return what an attack tells of itself."""
+    """Return the figures that an attack reports about itself."""
     return figures
 
 
 Attack = Callable[[Target, float], dict[str, float | str]]
-"""Takes the victim and the seconds that it shall last; returns its own figures."""
+"""An attack: takes the victim and the duration in seconds, returns its own figures."""

@@ -1,4 +1,4 @@
-"""Attacks of peers that prove a key and then abuse the transport, or the places in our pool."""
+"""Attacks of peers that prove a key and then abuse the transport or occupy slots in the connection pool."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STREAM_OFF_LEN = 0x0E  # a STREAM frame with offset and length
 
 
 def sybils(target: Target, seconds: float) -> dict[str, float | str]:
-    """500 identities of 250 networks want every place, join the topic, and come back when sent away."""
+    """500 identities from 250 networks dial for every slot, join the topic, and return after eviction."""
     gang = Gang(Intruder(target.crowd(number)) for number in range(500))
     end, tried, most = time.monotonic() + seconds, 0, 0
     while time.monotonic() < end:
@@ -35,7 +35,7 @@ def sybils(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def joiners(target: Target, seconds: float) -> dict[str, float | str]:
-    """40 Sybils ask for a place among the neighbours, twenty times a second together, and pass nothing on."""
+    """40 Sybils send Join, twenty times a second together, and forward no messages."""
     gang = Gang(Intruder(target.crowd(number)) for number in range(40))
     gang.enter(target)
     asked = 0
@@ -56,7 +56,7 @@ def _stream(stream_id: int, offset: int, data: bytes) -> bytes:
 
 
 def holes(target: Target, seconds: float) -> dict[str, float | str]:
-    """Single bytes far apart: aioquic alone would fill the gaps with memory and search them for ever."""
+    """Send single bytes at distant offsets: plain aioquic would allocate the gaps and search them all."""
     gang = Gang(Intruder(target.crowd(number)) for number in range(4))
     gang.enter(target)
     frames = 0
@@ -68,7 +68,7 @@ def holes(target: Target, seconds: float) -> dict[str, float | str]:
             gang.run(0.01)
             continue
         assert member.connection is not None
-        far = number // 4 % 2  # once to the edge of the window and beyond, once as many gaps as fit
+        far = number // 4 % 2  # alternate between the edge of the flow control window and as many gaps as fit
         offsets = [2 << min(60, 10 + number % 50)] if far else range(number * 120 % 200_000, 250_000, 500)
         payload = b"".join(_stream(2, offset, b"x") for offset in list(offsets)[:140])
         member.socket.sendto(sealed(member.connection, payload), target.address)
@@ -78,7 +78,7 @@ def holes(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def streams(target: Target, seconds: float) -> dict[str, float | str]:
-    """Streams opened, cut and reset as fast as they are allowed."""
+    """Open, truncate and reset streams as fast as the stream limit allows."""
     gang = Gang(Intruder(target.crowd(number)) for number in range(4))
     gang.enter(target)
     opened = 0
@@ -95,7 +95,7 @@ def streams(target: Target, seconds: float) -> dict[str, float | str]:
                     break
                 try:
                     stream = member.connection.open_uni()
-                except LimitReached:  # the victim allows no more yet
+                except LimitReached:  # the victim allows no more streams yet
                     break
                 member.connection.send(stream, b"\0\0\0\x20" + bytes(20), is_end=False)
                 member.connection.reset(stream, 1)

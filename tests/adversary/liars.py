@@ -1,7 +1,8 @@
-"""DHT nodes around a key that want nobody to find it: they name only each other and hand out an old record.
+"""Hostile DHT nodes around a key: they return only each other and an old record of the key.
 
-python -m adversary.liars SEED_HEX NODE...: whose record it is, and nodes to get known by. Prints `ready` once
-some name them to others, and how many questions about the key they have answered once stdin ends.
+python -m adversary.liars SEED_HEX NODE...: the seed of the record's key, and the nodes to bootstrap from.
+Prints `ready` once some honest nodes return them, and after the end of stdin how many queries for the key
+they answered.
 """
 
 from __future__ import annotations
@@ -24,16 +25,18 @@ from kukuri_sidecar.wire.krpc_decode import decode
 from kukuri_sidecar.wire.krpc_encode import encode
 
 RNG = SystemRandom()
-COUNT = 12  # of the 20 nodes that keep a record; networks on loopback know no regions that would tell more
-SHARED_BYTES = 2  # of each id with the key: nobody else is so near
+# A record is stored on 20 nodes, so some honest ones get it. On loopback a lookup cannot notice that the
+# hostile nodes are in few networks, which would make it store the record on more nodes.
+COUNT = 12
+SHARED_BYTES = 2  # common prefix of each id with the key: no honest node is this near
 OLD_US = 3_600_000_000
 INTRODUCED_EVERY_S = 0.25
-KNOWN_BY = 3  # nodes; only those near the key have room for so many there
+KNOWN_BY = 3  # nodes that must return us; only nodes near the key have room for so many there
 NOWHERE = SocketAddr("127.9.9.9", 9)
 
 
 class Liars:
-    """One socket each, in a /24 of its own."""
+    """One socket per hostile node, each in its own /24."""
 
     def __init__(self, secret: SecretKey, nodes: list[SocketAddr]) -> None:
         now_us = time.time_ns() // 1_000
@@ -49,13 +52,13 @@ class Liars:
             self.sockets[one.fileno()] = (one, NodeInfo(node_id, SocketAddr(*one.getsockname())))
 
     def introduce(self) -> None:
-        """Ask honest nodes something, so that they take us in."""
+        """Query honest nodes, so that they add us to their routing tables."""
         for one, info in self.sockets.values():
             question = krpc.Query(RNG.randbytes(4), info.node_id, krpc.FindNode(self.old.target))
             one.sendto(encode(question), RNG.choice(self.nodes))
 
     def answer(self, fd: int) -> None:
-        """Answer whatever one of us was asked."""
+        """Answer the query that one of our sockets received."""
         one, info = self.sockets[fd]
         data, address = one.recvfrom(2_048)
         try:
@@ -79,7 +82,7 @@ class Liars:
         one.sendto(encode(answer), address)
 
     def run(self) -> None:
-        """Lie until stdin ends."""
+        """Answer queries until stdin ends."""
         poll = select.epoll()
         for fd in (*self.sockets, sys.stdin.fileno()):
             poll.register(fd, select.EPOLLIN)
@@ -87,7 +90,7 @@ class Liars:
         while True:
             if not is_ready and len(self.known_by) >= KNOWN_BY:
                 is_ready = True
-                sys.stdout.write("ready\n")  # at once: `print` may write the end of the line by itself
+                sys.stdout.write("ready\n")  # one write: `print` may write the newline separately
                 sys.stdout.flush()
             if time.monotonic() >= due:
                 due = time.monotonic() + INTRODUCED_EVERY_S
@@ -99,7 +102,7 @@ class Liars:
 
 
 def main() -> None:
-    """Lie."""
+    """Run the hostile nodes."""
     seed, *nodes = sys.argv[1:]
     liars = Liars(SecretKey(bytes.fromhex(seed)), [SocketAddr.parse(node) for node in nodes])
     liars.run()

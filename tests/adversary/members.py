@@ -1,4 +1,4 @@
-"""Attacks of peers that are in the topic and speak gossip."""
+"""Attacks of peers that are members of the topic and speak gossip."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.peer_data import encode_peer_data
 
-MAX_UNSENT_BYTES = 4 << 20  # more would be the attacker's memory, not the victim's
+MAX_UNSENT_BYTES = 4 << 20  # a larger backlog would be the attacker's memory, not the victim's
 
 
 def _members(target: Target, count: int, **options: bool) -> Gang:
-    """Let peers into the topic, as its neighbours if they get there."""
+    """Let ``count`` peers join the topic, as neighbors of the victim if it accepts them."""
     gang = Gang(Intruder(target.crowd(number), **options) for number in range(count))
     gang.enter(target)
     _ask(gang, target)
@@ -47,7 +47,7 @@ def _ask(gang: Gang, target: Target) -> None:
 
 
 def _back(member: Intruder, target: Target, gang: Gang) -> bool:
-    """Say whether the member is in; if not, let it try again."""
+    """Return whether the member is connected; if not, start another attempt."""
     if member.is_in:
         return True
     member.dial(target, 2.0)
@@ -58,17 +58,17 @@ def _back(member: Intruder, target: Target, gang: Gang) -> bool:
 
 
 def deaf(target: Target, seconds: float) -> dict[str, float | str]:
-    """A neighbour that takes no byte of what it is sent, while the topic is busy."""
+    """A neighbor that never extends flow control credit, while the topic is busy."""
     return _sit(target, seconds, reads=False)
 
 
 def silent(target: Target, seconds: float) -> dict[str, float | str]:
-    """A neighbour that reads everything and says nothing: no attack, but what a deaf one compares with."""
+    """A neighbor that reads everything and sends nothing: the baseline for `deaf`, not an attack."""
     return _sit(target, seconds, reads=True)
 
 
 def _sit(target: Target, seconds: float, *, reads: bool) -> dict[str, float | str]:
-    gang = _members(target, 1, reads=reads)  # more would push out others, whose messages take detours then
+    gang = _members(target, 1, reads=reads)  # more would displace honest neighbors and lengthen paths
     for _ in paced(1, seconds):
         for member in gang.members:
             _back(member, target, gang)
@@ -77,7 +77,7 @@ def _sit(target: Target, seconds: float, *, reads: bool) -> dict[str, float | st
 
 
 def lengths(target: Target, seconds: float) -> dict[str, float | str]:
-    """Frames that declare up to 4 GiB, headers that are none, bodies that nobody can read."""
+    """Frames that declare up to 4 GiB, invalid headers, undecodable bodies."""
     gang = _members(target, 4)
     declared = (0xFFFF_FFFF, 1 << 30, 1 << 20, 4_097, 4_096, 0)
     sent = 0
@@ -92,7 +92,7 @@ def lengths(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def announcements(target: Target, seconds: float) -> dict[str, float | str]:
-    """A million messages a minute are announced that do not exist."""
+    """IHave for a million messages a minute that do not exist."""
     gang = _members(target, 4)
     ids = 0
     for number in paced(170, seconds):
@@ -105,7 +105,7 @@ def announcements(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def shouts(target: Target, seconds: float) -> dict[str, float | str]:
-    """One neighbour says 20,000 things a second, if it is let."""
+    """One neighbor sends up to 20,000 messages a second."""
     gang = _members(target, 1)
     (member,) = gang.members
     said = 0
@@ -125,7 +125,7 @@ def shouts(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def greed(target: Target, seconds: float) -> dict[str, float | str]:
-    """Whatever is said is asked for again and again: each question costs 40 bytes, each answer more."""
+    """Request every message again and again: a request costs 40 bytes, its answer more."""
     known: deque[MessageId] = deque(maxlen=200)
     reader = FrameReader(4_096)
 
@@ -154,7 +154,7 @@ def greed(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def repeats(target: Target, seconds: float) -> dict[str, float | str]:
-    """Everything that is said in the topic is said again by somebody else, a thousand times a second."""
+    """Repeat every message of the topic from another peer, a thousand times a second."""
     heard: deque[Gossip] = deque(maxlen=1_000)
     gang = _members(target, 2)
     for member in gang.members:
@@ -179,7 +179,7 @@ def repeats(target: Target, seconds: float) -> dict[str, float | str]:
 
 
 def slander(target: Target, seconds: float) -> dict[str, float | str]:
-    """Members that do not exist are said to live at eight ports of a bystander."""
+    """Announce members that do not exist at eight ports of an uninvolved host."""
     gang = _members(target, 4)
     named = 0
 

@@ -1,7 +1,7 @@
-"""A busy moment among honest peers, before a victim is weighed.
+"""Traffic among honest peers before a victim's memory is measured.
 
-Whoever has just started has empty memories, which any talk fills: the events that a host may ask for again,
-ids of messages, payloads for newcomers. What an attack adds is what goes beyond that.
+A sidecar that has just started has empty buffers, which any traffic fills: the replay buffer of events,
+message ids, payloads kept for new neighbors. Only growth beyond that is the effect of an attack.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from kukuri_sidecar.rpc.feed import MAX_EVENTS
 from peers.sidecar import Sidecar
 from peers.swarm import TOPIC, Member
 
-BATCH = 50  # requests of one JSON-RPC batch
-BATCH_EVERY_S = 0.1  # half of what a sidecar may publish
+BATCH = 50  # requests per JSON-RPC batch
+BATCH_EVERY_S = 0.1  # half the rate at which a sidecar may publish
 PAYLOAD_BYTES = 100
 
 
 async def warm_up(members: Sequence[Member]) -> None:
-    """Let the honest sidecars, all but the first member, say as much as a sidecar keeps events; unjudged."""
+    """Let all honest sidecars but the first publish as many messages as a sidecar keeps events."""
     hosts = [member.host for member in members[1:] if isinstance(member.host, Sidecar)]
 
     async def say(host: Sidecar) -> None:

@@ -1,10 +1,9 @@
-"""`make adversary`: every attack on a frozen sidecar, and on a Rust node where that means something.
+"""`make adversary`: every attack on a frozen sidecar, and on a Rust node where that makes sense.
 
     python -m adversary.report [--only NAME...] [--seconds 20] [--victim sidecar]
 
-Needs root, the frozen binary and the Rust peers. One attack at a time; while the next one runs, the last
-victims still have time to give memory back. Writes `figures.md`; ends with 1 when a sidecar misses a
-criterion.
+Needs root, the frozen binary and the Rust peers. Attacks run one at a time; the memory of earlier victims is
+observed while the next attack runs. Writes `figures.md`; exits with 1 when a sidecar misses a criterion.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ from adversary.gang import PROOF_BITS
 
 FIGURES = Path(__file__).with_name("figures.md")
 SIDECAR, RUST = VICTIMS = ("sidecar", "Rust node")
-MAX_RSS_MIB = 160.0  # trust.md 2.3
-MAX_ANSWER_MS = 50.0  # G25
-MAX_AMPLIFICATION = 3.0  # G27
-PATIENCE_S = 3.0  # D1: so long a handshake may take
-MAX_SLOWER = 1.2  # requirements.md T12: others' p99 while somebody floods ...
-SLOWER_MS = 20.0  # ... or so much, a fifth of what G1 allows: on a street without delay 20 % are 1 ms
+MAX_RSS_MIB = 160.0  # resident memory of a sidecar under any attack
+MAX_ANSWER_MS = 50.0  # p99.9 of a sidecar's response time under any attack
+MAX_AMPLIFICATION = 3.0  # RFC 9000 section 8.1: bytes sent to an unvalidated address, per byte received
+PATIENCE_S = 3.0  # longest handshake of an honest peer during an attack
+MAX_SLOWER = 1.2  # the p99 of other peers may grow by 20 % during a flood ...
+SLOWER_MS = 20.0  # ... or by this much: without delay on the links, 20 % would be only 1 ms
 COLUMNS = (
     *("Threat", "Attack", "Victim", "Honest delivery, p99 before and during"),
     "Newcomers and own dials in 3 s",
@@ -48,24 +47,24 @@ any talk fills what it keeps for its host and for others, attack or not (`prelud
 
 PLAIN = Conditions()
 Check = Callable[[Outcome], str]
-"""Returns what is wrong, or nothing."""
+"""Returns a description of the problem, or an empty string."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """One row of the threat table, and its own criterion beside those of all."""
+    """One threat, with its own criterion in addition to the common ones."""
 
     threat: str
     attack: str
     checks: Sequence[Check] = ()
     conditions: Conditions = PLAIN
-    by_strangers: bool = False  # then what they get is counted against what they sent
-    has_room: bool = True  # for newcomers
+    by_strangers: bool = False  # the attackers are not admitted: amplification is measured
+    has_room: bool = True  # for new peers
     on_rust: bool = True
 
 
 def grows_by(most_mib: float) -> Check:
-    """Limit what the attack adds to the memory."""
+    """Limit the memory growth that the attack causes."""
     return lambda o: (
         f"RSS +{o.rss_peak_mib - o.rss_before_mib:.0f} MiB, more than {most_mib:.0f}"
         if o.rss_peak_mib > o.rss_before_mib + most_mib
@@ -74,31 +73,31 @@ def grows_by(most_mib: float) -> Check:
 
 
 def keeps_neighbors(outcome: Outcome) -> str:
-    """E1: two honest neighbours, always."""
+    """Require two honest neighbors at all times."""
     share = outcome.honest_neighbors
     return f"two honest neighbours only {share:.1%} of the time" if share < 0.999 else ""
 
 
 def spares_the_bystander(outcome: Outcome) -> str:
-    """E3: ten handshakes a minute go to an address that strangers name, each of 8 packets at most."""
+    """Allow ten handshakes a minute, of at most 8 packets each, to an address that unknown peers announce."""
     most = 10 * 8
     return f"{outcome.bystander_packets} packets to the bystander" if outcome.bystander_packets > most else ""
 
 
 def leaves_in_time(outcome: Outcome) -> str:
-    """M7: two seconds after the end of stdin nothing is left."""
+    """Require the process to be gone two seconds after the end of stdin."""
     return f"gone {outcome.exit_s:.1f} s after EOF" if outcome.exit_s is None or outcome.exit_s > 2 else ""
 
 
 def slows_nobody(outcome: Outcome) -> str:
-    """M3, T12: what others say to each other takes as long as before."""
+    """Require that messages among other peers arrive about as fast as before."""
     before, during = outcome.calm_p99_ms, outcome.latency_p99_ms
     is_slower = during > max(MAX_SLOWER * before, before + SLOWER_MS)
     return f"p99 {during:.0f} ms, before it {before:.0f}" if is_slower else ""
 
 
 def takes_at_most(places: int) -> Check:
-    """S2, S3: so many Sybils are in the pool at a time."""
+    """Limit how many Sybils are in the pool at the same time."""
     return lambda o: (
         f"{o.attack['places']} places for Sybils, more than {places}"
         if float(o.attack["places"]) > places
@@ -109,11 +108,11 @@ def takes_at_most(places: int) -> Check:
 DHT_SERVER = Conditions(config={"dht": {"bootstrap_nodes": [], "mode": "server"}})
 ON_A_LINK = Conditions(config={"enable_local": True})
 BOTH = Conditions(config={**DHT_SERVER.config, **ON_A_LINK.config})
-CHAT = {"messages_per_s_per_peer": 100}  # some 6,000 a second come
+CHAT = {"messages_per_s_per_peer": 100}  # about 6,000 messages a second arrive
 WITH_PROOF = Conditions(config={"admission": {"pow_bits": PROOF_BITS}})
 ROWS = (
     Row("S1 slots", "sybils", (keeps_neighbors,), has_room=False),
-    # A pool of 50 is nearly full with 38. Sybils come 16 at a time, and it takes a moment to send them away.
+    # A pool of 50 counts as nearly full at 38. Sybils arrive 16 at a time, and evicting them takes a moment.
     Row("S2 no proof", "sybils", (keeps_neighbors, takes_at_most(38 + 16)), WITH_PROOF, on_rust=False),
     Row(
         *("S3 uninvited", "sybils", (keeps_neighbors, takes_at_most(32)), Conditions(is_guarded=True)),
@@ -137,12 +136,12 @@ ROWS = (
     Row("P4 multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
     Row("R1 repeats", "repeats"),
     Row("T12 shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT)),
-    Row("T12 at 1,000/s", "shouts", on_rust=False),  # what a peer may say by default fills this machine
+    Row("T12 at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
 )
 
 
 def problems(row: Row, outcome: Outcome) -> list[str]:
-    """Return every criterion that was missed."""
+    """Return every criterion that the victim missed."""
     found = [check(outcome) for check in row.checks]
     if outcome.is_dead:
         found.append("it died")
@@ -150,7 +149,7 @@ def problems(row: Row, outcome: Outcome) -> list[str]:
         found.append(f"{outcome.lost} honest deliveries missing")
     if outcome.rss_peak_mib > MAX_RSS_MIB:
         found.append(f"RSS {outcome.rss_peak_mib:.0f} MiB")
-    if outcome.back_after_s is None and not row.conditions.is_mute:  # whose queue stays full
+    if outcome.back_after_s is None and not row.conditions.is_mute:  # a mute victim's queue stays full
         found.append(f"memory not back after {BACK_WITHIN_S:.0f} s")
     if outcome.answer_p999_ms > MAX_ANSWER_MS:
         found.append(f"answers after {outcome.answer_p999_ms:.0f} ms")
@@ -164,7 +163,7 @@ def problems(row: Row, outcome: Outcome) -> list[str]:
 
 
 def cells(row: Row, outcome: Outcome, victim: str, verdict: str) -> list[str]:
-    """Return a line of the table."""
+    """Return the cells of one table row."""
     back = (
         f"{outcome.back_after_s:.0f} s"
         if outcome.back_after_s is not None
@@ -185,12 +184,12 @@ def cells(row: Row, outcome: Outcome, victim: str, verdict: str) -> list[str]:
 
 
 def line(texts: Sequence[str]) -> str:
-    """Return a row in Markdown."""
+    """Return a table row in Markdown."""
     return f"| {' | '.join(texts)} |"
 
 
 def write(new: dict[tuple[str, str], str]) -> None:
-    """Put new lines, by threat and victim, in the place of old ones."""
+    """Replace the rows with the same threat and victim, and keep the others."""
     known = {}
     for text in FIGURES.read_text().splitlines() if FIGURES.exists() else []:
         threat, _, victim, *_ = (*text.removeprefix("| ").split(" | "), "", "")
@@ -202,7 +201,7 @@ def write(new: dict[tuple[str, str], str]) -> None:
 
 
 async def show(row: Row, victim: str, seconds: float, is_over: anyio.Event, failed: list[str]) -> None:
-    """Run one attack, print and keep what became of it; a trial that breaks down fails alone."""
+    """Run one attack, print and store its result; an error ends only this trial."""
     try:
         outcome = await trial(
             row.attack,
@@ -225,7 +224,7 @@ async def show(row: Row, victim: str, seconds: float, is_over: anyio.Event, fail
 
 
 async def run(options: argparse.Namespace) -> list[str]:
-    """Run what was asked for; return what went wrong."""
+    """Run the selected attacks; return the missed criteria."""
     failed: list[str] = []
     async with anyio.create_task_group() as tasks:
         for row in ROWS:

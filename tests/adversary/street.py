@@ -1,6 +1,6 @@
-"""Hosts on a kernel bridge, and a crowd that owns a /16: for floods that the wire of `lab` would not carry.
+"""Hosts on a kernel bridge, and a crowd that owns a /16: for floods too fast for the emulated wire of `lab`.
 
-Needs root and Linux. No packet leaves it, and nothing of it is left, however its user ends.
+Needs root and Linux. No packet leaves the bridge, and everything is removed however the process ends.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from lab.place import Place
 from lab.wire import inside
 
 SO_RCVBUFFORCE = 33  # linux/socket.h
-CROWD = "10.203"  # every address of this /16 is the crowd's
+CROWD = "10.203"  # the crowd owns every address of this /16
 _numbers = itertools.count(1)  # of the streets of this process
 HOST = """\
 link set lo up
@@ -31,7 +31,7 @@ route add {crowd}.0.0/16 via 10.202.1.1
 
 @dataclass
 class Street:
-    """Host 1 is the crowd. Each other one has a /24 of its own, so that limits per prefix tell them apart."""
+    """Host 1 is the crowd. Every other host has its own /24, so that limits per prefix tell them apart."""
 
     name: str
     hosts: list[Place] = field(default_factory=list)
@@ -41,7 +41,7 @@ class Street:
         return self.hosts[0]
 
     def host(self) -> Place:
-        """Add a computer with a network card."""
+        """Add a host with a network card."""
         number = len(self.hosts) + 1
         host = Place(f"{self.name}-{number}", f"10.202.{number}.1")
         _ip(f"netns add {host.name}")
@@ -56,7 +56,7 @@ class Street:
 
 
 class Carried(NamedTuple):
-    """Bytes that a network card has seen, IP headers included."""
+    """Bytes that a network card has transferred, IP headers included."""
 
     came: int
     went: int
@@ -74,7 +74,7 @@ def carried(host: Place) -> Carried:
 
 @contextmanager
 def ear(host: Place) -> Iterator[Callable[[str], int]]:
-    """Listen to all UDP that arrives at the host; yields how to count the packets that one address sent."""
+    """Capture all UDP that arrives at the host; yields a function that counts the packets from an address."""
     with inside(host.name):
         listening = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP)
     with listening as raw:
@@ -98,7 +98,7 @@ def _ip(lines: str, namespace: str | None = None) -> None:
 
 @contextmanager
 def street() -> Iterator[Street]:
-    """Make the bridge and the crowd. A shell that waits for our end removes everything."""
+    """Create the bridge and the crowd. A shell waits for the end of this process and removes everything."""
     made = Street(f"adv{os.getpid()}-{next(_numbers)}")
     clean = f"cat; for n in /run/netns/{made.name}-*; do ip netns del $(basename $n); done"
     with subprocess.Popen(["sh", "-c", clean], stdin=subprocess.PIPE, start_new_session=True) as janitor:
@@ -111,5 +111,5 @@ def street() -> Iterator[Street]:
 
 
 def is_gone(name: str) -> bool:
-    """Say whether nothing is left of a street."""
+    """Say whether a street has been removed completely."""
     return not list(Path("/run/netns").glob(f"{name}-*"))

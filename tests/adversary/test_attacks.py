@@ -1,4 +1,4 @@
-"""The cheap attacks, for two seconds each and on loopback; `make adversary` has them all."""
+"""The cheap attacks, for two seconds each, on loopback; `make adversary` runs all of them."""
 
 from __future__ import annotations
 

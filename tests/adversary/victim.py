@@ -1,4 +1,4 @@
-"""A process under attack, of either kind: what it uses, how fast it answers, whom it still reaches."""
+"""A process under attack, a sidecar or a Rust node: resources, response time, neighbors."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ DIAL_S = 5.0
 
 
 class Victim:
-    """The member that is attacked."""
+    """The attacked member of the topic."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
         self.pid = member.host.process.pid
 
     def rss_mib(self) -> float:
-        """Return the resident memory; 0 when the process is gone."""
+        """Return the resident memory in MiB; 0 when the process has ended."""
         try:
             pages = Path(f"/proc/{self.pid}/statm").read_text().split()[1]
         except (FileNotFoundError, IndexError):
@@ -33,12 +33,12 @@ class Victim:
         return int(pages) * PAGE_BYTES / 2**20
 
     def cpu_s(self) -> float:
-        """Return the processor time used."""
+        """Return the CPU time used."""
         parts = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(parts[11]) + int(parts[12])) / os.sysconf("SC_CLK_TCK")
 
     async def answer_ms(self) -> float:
-        """Ask something that costs nothing; return how long the answer took, our own lateness left out."""
+        """Send a cheap request; return the response time without the delay of our own event loop."""
         host = self.member.host
         late_s = 0.0
 
@@ -61,7 +61,7 @@ class Victim:
         return 1e3 * max(0.0, took_s - late_s)
 
     async def neighbors(self) -> set[str]:
-        """Return the ids of its neighbours."""
+        """Return the ids of its neighbors."""
         host = self.member.host
         if isinstance(host, Sidecar):
             (topic,) = (await host.call("topic.list"))["topics"]
@@ -69,7 +69,10 @@ class Victim:
         return set(await host.neighbors(TOPIC))
 
     async def dial_s(self, friend: str) -> float:
-        """Let it connect to ``id@host:port`` and hang up; return how long that took, inf if in vain."""
+        """Let it connect to ``id@host:port`` and disconnect.
+
+        Return how many seconds the dial took, or inf.
+        """
         host = self.member.host
         begun = time.monotonic()
         try:

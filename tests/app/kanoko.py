@@ -1,4 +1,4 @@
-"""Start the example app headless: Xvfb for its windows, a WebKitWebDriver for each, as tauri-driver does."""
+"""Start the example app headless: Xvfb as its display, a WebKitWebDriver per window, like tauri-driver."""
 
 import json
 import os
@@ -23,7 +23,7 @@ SIDECAR = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
 
 @contextmanager
 def screen(width: int = 1180, height: int = 780) -> Iterator[str]:
-    """Yield the name of a display that nobody sees."""
+    """Yield the name of a virtual display."""
     command = ["Xvfb", "-displayfd", "1", "-screen", "0", f"{width}x{height}x24", "-nolisten", "tcp"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as xvfb:
         assert xvfb.stdout is not None
@@ -54,7 +54,7 @@ def private_dht() -> Iterator[dict[str, str]]:
 
 @contextmanager
 def window(display: str, profile: Path, env: Mapping[str, str], program: Path = APP) -> Iterator[Window]:
-    """Start the app with a profile of its own; at the end its window is closed."""
+    """Start the app with a separate profile; its window is closed at the end."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -69,7 +69,7 @@ def window(display: str, profile: Path, env: Mapping[str, str], program: Path = 
         "TAURI_WEBVIEW_AUTOMATION": "true",
         "WEBKIT_DISABLE_DMABUF_RENDERER": "1",  # Xvfb has no graphics card
     }
-    environment.pop("KUKURI_SIDECAR_BIN", None)  # the app brings its own
+    environment.pop("KUKURI_SIDECAR_BIN", None)  # the app uses its bundled sidecar
     with subprocess.Popen(["WebKitWebDriver", f"--port={port}"], env=environment) as driver:
         try:
             wait_for_port(port)
@@ -81,7 +81,7 @@ def window(display: str, profile: Path, env: Mapping[str, str], program: Path = 
 
 
 def wait_for_port(port: int) -> None:
-    """Return as soon as somebody listens."""
+    """Return as soon as the port accepts connections."""
     for _ in range(600):
         with socket.socket() as probe:
             if probe.connect_ex(("127.0.0.1", port)) == 0:
@@ -91,7 +91,7 @@ def wait_for_port(port: int) -> None:
 
 
 def invoke(one: Window, command: str, **arguments: object) -> Any:
-    """Call the plugin as any script of the page can; returns what it refuses with, too."""
+    """Call the plugin like a script of the page; errors are returned as well."""
     return one.run(
         "return window.__TAURI_INTERNALS__.invoke(...arguments).catch((error) => ({ refused: error }))",
         f"plugin:kukuri|{command}",

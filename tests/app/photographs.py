@@ -1,6 +1,6 @@
-"""Takes the pictures of the example app in its README, from the real app: `make app-photographs` (root).
+"""`make app-photographs`: creates the README's pictures of the example app from the real app (root).
 
-Nine sidecars talk in a lab, some of them far away; what the pictures show is what the app saw there.
+Nine sidecars publish in a lab, some of them far away; the pictures show what the app really displayed.
 """
 
 import json
@@ -24,7 +24,7 @@ from lab.wire import inside
 OUT = ROOT / "host-example" / "tauri" / "pictures"
 DELAYS_S = (0.002, 0.006, 0.011, 0.019, 0.035, 0.048, 0.062, 0.09, 0.004)
 DHT_NETWORKS, DHT_NODES = 12, 24
-COLOURS = 256  # of a picture: a third of the bytes, and nobody sees it
+COLOURS = 256  # of a picture: a third of the size, without a visible difference
 
 
 def main() -> None:
@@ -43,7 +43,10 @@ def main() -> None:
 
 
 def servers(net: Lab, stack: ExitStack) -> tuple[dict[str, Any], dict[str, str]]:
-    """Start a DHT and the record servers; return what leads there, for the village and for the app."""
+    """Start a DHT and the record servers.
+
+    Return their configuration, for the other sidecars and for the app.
+    """
     crowd, records = net.host(1 + DHT_NETWORKS), net.host()
     program = [sys.executable, str(ROOT / "tests" / "bench" / "dht_crowd.py")]
     net_prefix = ".".join(crowd.address.split(".")[:2])
@@ -72,7 +75,7 @@ def servers(net: Lab, stack: ExitStack) -> tuple[dict[str, Any], dict[str, str]]
 
 @contextmanager
 def served(host: Host, command: Sequence[str]) -> Iterator[Any]:
-    """Run a server that says one line of JSON when it serves, and ends with its stdin."""
+    """Run a server that prints one line of JSON when it is ready and ends with its stdin."""
     pipe = subprocess.PIPE
     with subprocess.Popen([*host.prefix, *command], stdin=pipe, stdout=pipe, text=True) as process:
         assert process.stdout is not None
@@ -88,7 +91,7 @@ def people(village: dict[str, Any]) -> Iterator[None]:
 
 
 def session(one: Window) -> None:
-    """What somebody does who opens the app for the first time."""
+    """Do what a user does who opens the app for the first time."""
     choose(one, name="Noa")
     one.wait("mark", lambda: one.run("return document.querySelector('.greeting .dot') !== null"))
     photograph(one, "welcome")
@@ -117,11 +120,11 @@ def session(one: Window) -> None:
     photograph(one, "settings")
     one.click(".topics a")
     one.click("header.topic button")
-    one.click("header.topic button")  # sure
+    one.click("header.topic button")  # confirm
     one.click("a[href='#network']")
     one.click(".examination button")
     one.wait("findings", lambda: one.run("return document.querySelector('.examination p') !== null"))
-    time.sleep(90)  # the plots want something to show
+    time.sleep(90)  # until the plots contain data
     photograph(one, "network")
 
 
@@ -130,7 +133,7 @@ def choose(one: Window, *, name: str, theme: str = "light", language: str = "en"
     one.run("localStorage.setItem('choices', arguments[0])", choices)
     one.reload()
     one.wait("page", lambda: one.text("h1"))
-    time.sleep(1)  # fonts, and the first look at the sidecar
+    time.sleep(1)  # until the fonts are loaded and the first status is shown
 
 
 def photograph(one: Window, name: str) -> None:

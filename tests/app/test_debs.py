@@ -1,4 +1,4 @@
-"""Both ways to bundle the sidecar, installed and started: `make app-deb`."""
+"""`make app-deb`: both kinds of packages with the sidecar, installed and started."""
 
 import os
 import subprocess
@@ -28,7 +28,7 @@ def test_an_installed_package_starts_its_own_sidecar(package: str, sidecar: str,
 
 
 def install(package: Path, root: Path) -> None:
-    """Install into a system of its own; what the package depends on is this machine's."""
+    """Install into a separate root folder; the dependencies are those of this machine."""
     state = root / "var" / "lib" / "dpkg"
     for folder in ("info", "updates"):
         (state / folder).mkdir(parents=True)

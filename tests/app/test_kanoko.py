@@ -1,4 +1,4 @@
-"""The example app, compiled by cargo and driven headless: `make app-test`."""
+"""`make app-test`: the example app, compiled by cargo and run headless."""
 
 import os
 import signal
@@ -53,7 +53,7 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
         ada.wait_for("Since Tuesday, 火曜日から.", ".messages")
         ada.wait("acknowledgement", lambda: "on its way" not in ada.text(".messages"))
 
-        # A page that has forgotten everything hears from the sidecar what was said, and goes on.
+        # After a reload the page gets past messages from the sidecar.
         ada.run("localStorage.clear(); Storage.prototype.setItem = () => {}")
         ada.reload()
         ada.wait_for("Since Tuesday, 火曜日から.", ".messages")
@@ -83,7 +83,7 @@ def test_a_killed_sidecar_comes_again_with_its_topics(
 ) -> None:
     with window(display, tmp_path, network) as one:
         join(one)
-        saved = tmp_path / "dev.kukuri.kanoko" / "kukuri" / "topics.json"  # within 5 s
+        saved = tmp_path / "dev.kukuri.kanoko" / "kukuri" / "topics.json"  # saved within 5 s
         one.wait("topic on disk", saved.exists)
         first = sidecar_of(one)
         os.kill(first, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""As much of WebDriver as the tests of an app's page need (W3C WebDriver), over HTTP."""
+"""The part of W3C WebDriver that the tests of an app's page need, over HTTP."""
 
 import base64
 import json
@@ -9,18 +9,18 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
-ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # the specification's name of a reference
+ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # the specification's key of an element reference
 PATIENCE_S = 60.0
 
 
 class Window:
-    """One session: an app or browser that the driver at ``port`` started and ends."""
+    """One session: an app or browser that the driver at ``port`` starts and ends."""
 
     def __init__(self, port: int, capabilities: dict[str, Any]) -> None:
         self._url = f"http://127.0.0.1:{port}/session"
         wanted = {"capabilities": {"alwaysMatch": capabilities}}
         self._url += "/" + self._call("POST", "", wanted)["sessionId"]
-        self.is_dead = False  # whoever kills the app says so: there is no session left to end
+        self.is_dead = False  # set by a test that kills the app: there is no session left to end
 
     def __enter__(self) -> Self:
         return self
@@ -52,7 +52,7 @@ class Window:
         self._call("POST", "/window/rect", {"x": 0, "y": 0, "width": width, "height": height})
 
     def run(self, script: str, *arguments: object) -> Any:
-        """Return what the page's script returns."""
+        """Run a script in the page and return its result."""
         return self._call("POST", "/execute/sync", {"script": script, "args": arguments})
 
     def find(self, selector: str) -> str:
@@ -70,12 +70,12 @@ class Window:
         return str(self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector))
 
     def wait(self, what: str, fits: Callable[[], object], patience_s: float = PATIENCE_S) -> Any:
-        """Look until ``fits`` returns something true; return that."""
+        """Call ``fits`` repeatedly until it returns a true value; return that."""
         end = time.monotonic() + patience_s
         while not (result := fits()):
             if time.monotonic() > end:
                 raise AssertionError(f"no {what} after {patience_s:.0f} s; the page says:\n{self.text()}")
-            time.sleep(0.1)  # WebDriver tells no events
+            time.sleep(0.1)  # WebDriver has no events
         return result
 
     def wait_for(self, text: str, selector: str = "body") -> None:

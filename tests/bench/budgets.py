@@ -1,4 +1,4 @@
-"""Holds figures against budgets.toml and against those that were accepted last."""
+"""Compares measured figures with their budgets (budgets.toml) and with the last accepted figures."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TypeAlias
 
 BUDGETS = Path(__file__).with_name("budgets.toml")
-SLACK = 1.25  # a median of ratios moves by a tenth between runs, by a fifth under load
+SLACK = 1.25  # a median of ratios varies by a tenth between runs, by a fifth under load
 
-Figures: TypeAlias = Mapping[str, Mapping[str, float | int | str | None]]  # by row
+Figures: TypeAlias = Mapping[str, Mapping[str, float | int | str | None]]  # by row name
 
 
 @dataclass(frozen=True)
 class Budget:
-    """One line of budgets.toml, which says what the fields mean."""
+    """One line of budgets.toml; the fields are explained there."""
 
     row: str
     figure: str
@@ -39,7 +39,7 @@ class Budget:
         return f"<= {self.most:g}" if self.most is not None else f">= {self.least:g}"
 
     def value(self, figures: Figures) -> float | None:
-        """Return the figure, or the ratio; None when it was not measured."""
+        """Return the figure, or its ratio to ``beside``; None when it was not measured."""
         own = figures.get(self.row, {}).get(self.figure)
         if self.beside is None or own is None:
             return None if own is None else float(own)
@@ -47,13 +47,13 @@ class Budget:
         return float(own) / float(other) if other else None
 
     def fill(self, value: float) -> float:
-        """Return how much of the budget is used; above 1 it is broken."""
+        """Return the used share of the budget; above 1 it is exceeded."""
         return value / self.most if self.most is not None else (self.least or 0) / value
 
 
 @dataclass(frozen=True)
 class Verdict:
-    """What became of a budget. ``word`` is empty when all is well."""
+    """Result of checking one budget. ``word`` is empty when the budget is kept."""
 
     budget: Budget
     value: float | None
@@ -68,14 +68,14 @@ def load() -> list[Budget]:
 
 
 def judge(budget: Budget, figures: Figures, accepted: Figures) -> Verdict:
-    """Say whether the figure keeps its budget, and is not much worse than it was."""
+    """Check that the figure keeps its budget and is not much worse than the accepted one."""
     value, was = budget.value(figures), budget.value(accepted)
     if value is None:
-        is_alone = budget.row in figures  # the alternative is not installed here
+        is_alone = budget.row in figures  # the program to compare with is not installed here
         return Verdict(budget, value, was, "nothing beside" if is_alone else "not measured", not is_alone)
     fill = budget.fill(value)
     is_worse = was is not None and fill > budget.fill(was) * SLACK * budget.margin
-    if is_worse and (fill > 1 or budget.is_ratio):  # absolute figures follow the load of the machine
+    if is_worse and (fill > 1 or budget.is_ratio):  # absolute figures depend on the machine's load
         return Verdict(budget, value, was, "WORSE", is_failure=True)
     if fill <= 1:
         return Verdict(budget, value, was)

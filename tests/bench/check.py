@@ -1,9 +1,9 @@
-"""`make bench-check`: measure, hold every figure against its budget and against the accepted one. Linux.
+"""`make bench-check`: measure, then compare each figure with its budget and the accepted figure. Linux.
 
     python tests/bench/check.py [--only PART ...] [--quick] [--accept] [--from FILE]
 
-Results are kept in .cache/bench/. `--accept` makes them the accepted ones and draws the page anew; what was
-not measured this time stays as it was.
+Results are stored in .cache/bench/. `--accept` makes them the accepted ones and regenerates the bench's page;
+figures that were not measured this time stay unchanged.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ RESULTS = compare.ROOT / ".cache" / "bench"
 
 
 def program(is_quick: bool) -> Iterator[Row]:
-    """Start, memory, size and the pipe of the frozen program, beside deltachat-rpc-server."""
+    """Measure start, memory, size and pipe throughput of the frozen program, beside deltachat-rpc-server."""
     with tempfile.TemporaryDirectory() as scratch:
         yield from rpc.measure(compare.BINARY, Path(scratch), with_anchor=True, quick=is_quick)
 
@@ -44,7 +44,7 @@ PARTS: dict[str, Callable[[bool], Iterable[Row]]] = {
 
 
 def main() -> int:
-    """Return 1 when a budget is broken."""
+    """Return 1 when a budget is exceeded."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -77,7 +77,7 @@ def main() -> int:
 
 
 def run(parts: Iterable[str], is_quick: bool) -> dict[str, Any]:
-    """Measure and keep the result."""
+    """Run the selected measurements and store the result."""
     machine, figures = compare.machine(), {}
     print(machine, flush=True)
     for part in parts:

@@ -1,4 +1,4 @@
-"""A sidecar whose QUIC has a congestion controller of aioquic's own: `python classic.py reno` or `cubic`."""
+"""A sidecar that uses one of aioquic's own congestion controllers: `python classic.py reno` or `cubic`."""
 
 import sys
 from importlib import import_module

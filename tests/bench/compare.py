@@ -1,13 +1,14 @@
-"""What the transport costs beside the real alternatives, in one run: `make bench`. Linux.
+"""`make bench`: what the transport costs, compared with the alternatives in the same run. Linux.
 
     python tests/bench/compare.py [--quick] [--binary FILE] [--against CHECKOUT]
 
-Variants take turns and every ratio is formed within a turn, so that a busy machine meets all of them; what is
-printed is the median of the ratios with their range. CPU time is the figure that load disturbs least. `wheel`
-is the Rust endpoint of PyPI's iroh (see transports.py), `stock` our endpoint with every packet through
-aioquic, `rust` a native node of iroh-gossip where tests/peers/iroh-peer was built with `cargo build
---release`. `make bench-check` judges the rows
-(budgets.toml).
+Variants run in turns and every ratio is formed within one turn, so that load on the machine affects all of
+them. The printed value is the median of the ratios, with their range. CPU time is the figure that load
+disturbs least.
+
+`wheel` is the Rust endpoint of PyPI's iroh (see transports.py), `stock` is our endpoint with every packet
+processed by aioquic, `rust` is a native iroh-gossip node, if tests/peers/iroh-peer was built with `cargo
+build --release`. `make bench-check` compares the rows with budgets.toml.
 """
 
 import argparse
@@ -47,7 +48,7 @@ def main() -> None:
 
 
 def measure(is_quick: bool, binary: Path, against: Path | None = None) -> Iterator[Row]:
-    """Run everything; a row per figure."""
+    """Run all measurements; yields one row per figure."""
     other = [Variant("against", sources=against / "sidecar")] if against else []
     turns = 2 if is_quick else 7
     runs = in_turns(
@@ -84,7 +85,7 @@ def measure(is_quick: bool, binary: Path, against: Path | None = None) -> Iterat
 
 
 def _ratio(name: str, runs: Runs, variant: str, figure: str) -> Row:
-    """The variant's figure beside the wheel's, turn by turn."""
+    """Return the variant's figure divided by the wheel's figure of the same turn."""
     turns = zip(runs[variant], runs["wheel"], strict=True)
     ratios = sorted(ours[figure] / theirs[figure] for ours, theirs in turns)
     own = median(run[figure] for run in runs[variant])
@@ -107,7 +108,7 @@ def _plain(name: str, runs: list[dict[str, float]], *figures: str) -> Row:
 
 
 def rust_peer() -> Path | None:
-    """Return the release build of tests/peers/iroh-peer, if there is one."""
+    """Return the release build of tests/peers/iroh-peer, or None."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     target = Path(os.environ.get("CARGO_TARGET_DIR") or cache / "kukuri-sidecar" / "cargo-target")
     program = target / "release" / "iroh-peer"
@@ -115,7 +116,7 @@ def rust_peer() -> Path | None:
 
 
 def machine() -> str:
-    """Say what this runs on, and how busy it is."""
+    """Describe this machine and its current load."""
     model = "unknown processor"
     for line in Path("/proc/cpuinfo").read_text().splitlines():
         if line.startswith("model name"):

@@ -1,10 +1,9 @@
-"""A DHT whose nodes stand in many networks of a lab's host, a part of them dead.
+"""A DHT with nodes in many networks of a lab host; some of the nodes are dead.
 
     python tests/bench/dht_crowd.py NETWORK FIRST NETWORKS NODES DEAD
 
-Their addresses begin with NETWORK.FIRST, as those of `lab.net` hosts do.
-
-Prints the addresses of some living nodes when it has formed; ends with stdin.
+Node addresses begin with NETWORK.FIRST, like the addresses of `lab.net` hosts. Prints the addresses of some
+live nodes once the network has formed; ends with stdin.
 """
 
 from __future__ import annotations

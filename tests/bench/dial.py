@@ -1,8 +1,9 @@
-"""How long `peer.connect` takes, by delay, loss and stale addresses (requirements.md T6). Linux, root.
+"""How long `peer.connect` takes, by delay, loss and stale addresses. Linux, root.
 
     make bench-dial [ARGS="--count 200 --simulated 2000"]
 
-Twice: the protocol alone on a virtual clock, which no load disturbs, and two sidecars over real links.
+Measured twice: the protocol alone on a virtual clock, which load cannot disturb, and two sidecars over
+emulated links.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from quic_net import QuicNet
 LINKS = [(rtt_ms, loss) for rtt_ms in (20, 80, 200) for loss in (0.0, 0.01, 0.05)]
 TARGETS_MS = {(80, 0.01): 1000}
 STALE_TARGET_MS = 250
-STALE = [SocketAddr(f"10.201.250.{n}", 4433) for n in (1, 2, 3)]  # routed, and nobody is there
-EVERY_S = 0.27  # a stranger may shake hands four times a second (trust.md D1)
+STALE = [SocketAddr(f"10.201.250.{n}", 4433) for n in (1, 2, 3)]  # routed, but no host has them
+EVERY_S = 0.27  # an endpoint accepts four handshakes a second from an unknown peer's network
 
 
 def simulated(count: int) -> Iterator[Row]:
-    """From the first datagram to the moment the dialler knows that it is accepted."""
+    """Measure from the first datagram until the dialler knows that it is accepted, on a virtual clock."""
     for rtt_ms, loss in LINKS:
         times = []
         for seed in range(count):
@@ -44,7 +45,7 @@ def simulated(count: int) -> Iterator[Row]:
 
 
 async def real(count: int, links: Sequence[tuple[int, float]]) -> list[Row]:
-    """From the request to its answer, as the host sees it."""
+    """Measure from the request to its response, as the host sees it."""
     rows = []
     frozen = BINARY.exists()
     with lab() as net:
@@ -58,7 +59,7 @@ async def real(count: int, links: Sequence[tuple[int, float]]) -> list[Row]:
             for rtt_ms, loss in links:
                 net.link(delay_s=rtt_ms / 2000, loss=loss)
                 fresh, stale = [], []
-                for _ in range(count):  # in turns, so that both see the same load
+                for _ in range(count):  # in turns, so that all links see the same load
                     fresh.append(await connect(dialler, other, [good]))
                     stale.append(await connect(dialler, other, [*STALE, good]))
                 limit_ms = TARGETS_MS.get((rtt_ms, loss))
@@ -78,7 +79,7 @@ async def real(count: int, links: Sequence[tuple[int, float]]) -> list[Row]:
 
 
 async def connect(dialler: Sidecar, other: Sidecar, addresses: Sequence[SocketAddr]) -> float:
-    """Dial, then forget the peer, so that nothing is known the next time."""
+    """Dial, then forget the peer, so that the next dial starts without cached addresses."""
     ticket = encode_ticket(EndpointAddr(EndpointId.from_hex(other.endpoint_id), tuple(addresses)))
     start = time.perf_counter()
     await dialler.call("peer.connect", peer=ticket)

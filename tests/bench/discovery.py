@@ -1,13 +1,13 @@
-"""From the start of the program to the first peer, by each source and with some of them dead (T5, T11).
+"""Time from program start to the first peer, per discovery source and with some sources dead.
 
     make bench-discovery [ARGS="--runs 30 --only dht warm"] [ARGS=--blocked]
 
-The frozen binary is told an endpoint id and nothing else, over links with 80 ms there and back and 1 % loss.
-A source is a row of `SOURCES`; one that this build does not have is named and left out.
+The frozen binary gets only an endpoint id, over links with 80 ms round trip time and 1 % loss. A source is a
+row of `SOURCES`; sources that this build lacks are reported and skipped.
 
-Every round runs each case once, so that a busy minute is in all of them. With a source dead, the median may
-be 100 ms above that of the best live source in the same rounds, and p95 100 ms above that source's limit in
-T5: one lost packet more among 30 runs moves a p95 by 300 ms.
+Every round runs each case once, so that load affects all cases. With a source dead, the median may exceed
+that of the best live source in the same rounds by 100 ms, and the p95 may exceed that source's own limit by
+100 ms: a single additional lost packet in 30 runs moves a p95 by 300 ms.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from peers.sidecar import Json, RpcError, Sidecar, command, sidecar
 RTT_S, LOSS = 0.08, 0.01
 DHT_NETWORKS, DHT_NODES, DHT_DEAD = 50, 100, 0.3
 ORIGIN = "records.test."
-MARGIN_MS = 100  # what a dead source may cost
+MARGIN_MS = 100  # additional time allowed when a source is dead
 PATIENCE_S = 20.0
 FOUND = "discovery.peer_found"
 
@@ -48,10 +48,13 @@ FOUND = "discovery.peer_found"
 
 @dataclass(frozen=True)
 class Source:
-    """``serve`` starts what it needs and returns its configuration and the host that may be cut off."""
+    """One discovery source.
 
-    name: str  # as api.md section 4.3 has it; ``enable_<name>`` switches it
-    limit_ms: int  # p95 of T5
+    ``serve`` starts the servers it needs and returns its configuration and the host that can be cut off.
+    """
+
+    name: str  # ``enable_<name>`` in the configuration switches the source
+    limit_ms: int  # largest allowed p95
     serve: Callable[[Lab, ExitStack, Path], tuple[Json, Host | None]]
 
 
@@ -82,7 +85,7 @@ def _pkarr(net: Lab, stack: ExitStack, store: Path) -> tuple[Json, Host]:
 
 
 def _dns(net: Lab, stack: ExitStack, store: Path) -> tuple[Json, Host]:
-    """A server of its own, that gives out what the relay keeps."""
+    """A separate DNS server that serves the records of the relay."""
     host = net.host()
     bind = f"{host.address}:53"
     serve = [*command(frozen=True), "serve", "dns", "--bind", bind, "--store", str(store), "--origin", ORIGIN]
@@ -91,7 +94,7 @@ def _dns(net: Lab, stack: ExitStack, store: Path) -> tuple[Json, Host]:
 
 
 def _local(*_: Any) -> tuple[Json, None]:
-    return {}, None  # the link itself; it is dead when nobody hears a multicast
+    return {}, None  # no server: the source is the link itself, and is dead when multicast is blocked
 
 
 SOURCES = (
@@ -104,7 +107,7 @@ SOURCES = (
 
 @contextmanager
 def served(host: Host, command: Sequence[str]) -> Iterator[Any]:
-    """Run a server that says one line of JSON when it serves, and ends with its stdin."""
+    """Run a server that prints one line of JSON when it is ready and ends with its stdin."""
     pipe = subprocess.PIPE
     with subprocess.Popen([*host.prefix, *command], stdin=pipe, stdout=pipe, text=True) as process:
         assert process.stdout is not None
@@ -117,30 +120,30 @@ def served(host: Host, command: Sequence[str]) -> Iterator[Any]:
 class Times(NamedTuple):
     """Milliseconds since exec."""
 
-    runs: float  # the program itself: `initialize` is answered
+    runs: float  # `initialize` is answered
     found: float | None
     connected: float
-    cpu: float  # spent by then
+    cpu: float  # CPU time used until then
 
 
 @dataclass
 class Stage:
-    """A peer that has published itself everywhere, and a host where others look for it."""
+    """A peer that has published itself through every source, and a host on which others look for it."""
 
     net: Lab
     target: Sidecar
     seekers: Host
     config: Json = field(default_factory=dict)
-    servers: dict[str, Host | None] = field(default_factory=dict)  # by source
+    servers: dict[str, Host | None] = field(default_factory=dict)  # by source name
 
     def blocked(self, names: Sequence[str]) -> None:
-        """Cut these sources off, and no others."""
+        """Cut off exactly these sources."""
         self.net.multicast("local" not in names)
         cut = [server for name in names if (server := self.servers[name])]
         self.net.cut(*([server] for server in cut))
 
     async def seek(self, sources: Sequence[str], peer: str, **options: Any) -> Times:
-        """Start a sidecar that looks for the peer."""
+        """Start a sidecar that looks for the peer; return its times."""
         switches = {f"enable_{name}": name in sources for name in self.servers}
         config = {**self.config, **switches, "net": {}, "bootstrap_peers": [peer]}
         peer_id = self.target.endpoint_id
@@ -156,7 +159,7 @@ class Stage:
 
 
 async def published(target: Sidecar) -> None:
-    """Wait until every sink has our record."""
+    """Wait until every source has published our record."""
     with anyio.fail_after(60):
         while True:
             sinks = (await target.call("discovery.publish"))["sinks"]
@@ -170,7 +173,7 @@ async def published(target: Sidecar) -> None:
 
 @dataclass(eq=False)
 class Case:
-    """One way to look for the peer; ``times`` fills up, a run a round."""
+    """One way to look for the peer; ``times`` gets one entry per round."""
 
     what: str
     sources: Sequence[str]
@@ -243,13 +246,13 @@ def wanted_cases(present: Sequence[Source], target: Sidecar, profile: Json) -> I
 
 
 def best_live(case: Case, cases: Sequence[Case]) -> float | None:
-    """Return the median of the fastest source that is alive while others are dead, as measured alone."""
+    """Return the median of the fastest source that is alive in this case, as measured alone."""
     live = [[name] for name in case.sources if case.dead and name not in case.dead]
     return min((one.p50 for one in cases if list(one.sources) in live), default=None)
 
 
 async def censored(stage: Stage, names: Sequence[str], blocked: Sequence[str]) -> Row:
-    """T11: whoever leaves one way open does not keep us apart."""
+    """Look for the peer while the ``blocked`` sources are cut off: one open source must be enough."""
     works = True
     try:
         await stage.seek(names, stage.target.endpoint_id)
@@ -260,7 +263,7 @@ async def censored(stage: Stage, names: Sequence[str], blocked: Sequence[str]) -
 
 
 def row(case: Case, best_ms: float | None) -> Row:
-    """Show when it was connected; in brackets the medians of what came before."""
+    """Show the time until connected; in brackets the medians of the earlier steps."""
     times = case.times
     found = [one.found for one in times if one.found is not None]
     runs, p50, p95 = median(one.runs for one in times), case.p50, quantile([t.connected for t in times], 0.95)

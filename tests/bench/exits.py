@@ -1,4 +1,4 @@
-"""How long a sidecar lives on after each reason to end, in each state in which ending is hard."""
+"""How long a sidecar runs on after each trigger to end, in each state that makes ending difficult."""
 
 import os
 import select
@@ -13,22 +13,25 @@ from functools import partial
 from host import INITIALIZE, PIPE_BYTES, Host, Program, memory, request, seconds_until_gone
 from rows import Row
 
-MAX_S = 1.5  # api.md section 3
-LIMIT_S = 4.0  # then it counts as "never"
+MAX_S = 1.5  # a sidecar must exit within this time after each trigger
+LIMIT_S = 4.0  # after this time the exit counts as "never"
 MAX_GROWTH_MIB = 10
-FILL_S = 0.3  # a stdin that takes nothing for so long is full
+FILL_S = 0.3  # a stdin pipe that accepts nothing for this long is full
 SETTLE_S = 0.4
 SUBSCRIPTIONS = 8
 FLOOD_TOPICS = 250
-BURST = 400  # 32 execute, 256 wait, the rest is refused
-FULL_BYTES = PIPE_BYTES * 3 // 4  # each write begins a page of its own: a full pipe may hold less
-DOCUMENTS = 2  # answers of rpc.discover, more than a pipe holds
+BURST = 400  # 32 run, 256 are queued, the others are refused
+FULL_BYTES = PIPE_BYTES * 3 // 4  # each write starts a new page, so a full pipe may hold fewer bytes
+DOCUMENTS = 2  # responses of rpc.discover; two of them exceed the pipe's capacity
 SOMEBODY = "197f6b23e16c8532c6abc838facd5ea789be0c76b2920334039bfa8b3d368d61"  # any valid endpoint id
 
 
 @dataclass(frozen=True)
 class Exit:
-    """One end: seconds from the trigger, None for never; code None when the process was not our child."""
+    """One measured exit.
+
+    Seconds from the trigger, None for never; code None when the process was not our direct child.
+    """
 
     state: str
     trigger: str
@@ -38,7 +41,7 @@ class Exit:
 
 
 def rows(sidecar: Program) -> Iterator[Row]:
-    """Every state with every trigger."""
+    """Measure every state with every trigger."""
     growth = 0.0
     for end in _ends(sidecar):
         growth = max(growth, end.growth_mib)
@@ -91,7 +94,7 @@ def _one(
     return seconds, None if via_parent else code, growth
 
 
-# --- States: from then on nobody reads stdout --------------------------------------------------------------
+# --- States: from here on nothing reads stdout --------------------------------------------------------------
 
 
 def _idle(_host: Host) -> None:
@@ -99,7 +102,7 @@ def _idle(_host: Host) -> None:
 
 
 def _event_flood(host: Host) -> None:
-    """Notifications have no answers, so that only events wait."""
+    """Fill stdout with events only: notifications get no responses."""
     for number in range(SUBSCRIPTIONS):
         host.call(request("events.subscribe", request_id=number))
     for _ in range(FLOOD_TOPICS):
@@ -110,7 +113,7 @@ def _event_flood(host: Host) -> None:
 
 
 def _burst(host: Host) -> None:
-    """More requests than may be in flight, small enough to be read at once."""
+    """Send more requests than may be in flight, small enough to be read at once."""
     chunk = b"".join(request("node.info", request_id=number) for number in range(BURST))
     written = os.write(host.stdin, chunk)
     assert written == len(chunk), "not one chunk"
@@ -119,7 +122,7 @@ def _burst(host: Host) -> None:
 
 
 def _stdin_full(host: Host) -> None:
-    """The sidecar holds all the answers it may hold and has stopped to read."""
+    """Send until the sidecar holds the maximum of unsent responses and has stopped reading stdin."""
     os.set_blocking(host.stdin, False)
     data = memoryview(request("rpc.discover") * 20_000)
     while select.select([], [host.stdin], [], FILL_S)[1]:
@@ -130,7 +133,7 @@ def _stdin_full(host: Host) -> None:
 
 
 def _in_flight(silent_port: int, host: Host) -> None:
-    """A dial that nobody answers."""
+    """Start a dial to a port that never answers."""
     peer = f"{SOMEBODY}@127.0.0.1:{silent_port}"
     host.write(request("peer.connect", {"peer": peer, "timeout_ms": 60_000}))
     time.sleep(SETTLE_S)
@@ -138,7 +141,7 @@ def _in_flight(silent_port: int, host: Host) -> None:
 
 
 def _not_reading(host: Host) -> None:
-    """Answers wait, but less than the sidecar may hold: it still reads."""
+    """Leave responses unread, but fewer than the sidecar may hold: it still reads stdin."""
     host.write(request("rpc.discover") * DOCUMENTS)
     time.sleep(SETTLE_S)
     _must_be_stalled(host)
@@ -165,7 +168,10 @@ def _host_gone(host: Host) -> None:
 
 
 def _parent_killed(host: Host) -> None:
-    """The pipes stay open in our hands, so only the parent's death tells."""
+    """Kill the parent.
+
+    The pipes stay open in this process, so the sidecar can only notice the parent's death.
+    """
     host.child.kill()
 
 

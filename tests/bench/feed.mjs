@@ -1,9 +1,9 @@
 /**
- * What a Node host can say and hear: two hosts, two sidecars, one topic.
+ * Messages that a Node host can publish and receive: two hosts, two sidecars, one topic.
  *
  *     node tests/bench/feed.mjs PROGRAM [MESSAGES_PER_S] [SECONDS]
  *
- * One host publishes 256 bytes a time through the RPC at a steady rate, the other counts what its feed brings.
+ * One host publishes messages of 256 bytes at a steady rate, the other counts the events it receives.
  */
 import { loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,7 +12,7 @@ import { Sidecar } from "../../packages/node/client.mjs";
 
 const [binary, rate = "5000", seconds = "5"] = process.argv.slice(2);
 const TICK_MS = 10;
-const MAX_OPEN = 200; // calls; 256 may wait in a sidecar
+const MAX_OPEN = 200; // unanswered calls; a sidecar queues up to 256
 const CONFIG = {
   enable_dht: false,
   enable_dns: false,
@@ -55,7 +55,7 @@ const startedAt = performance.now();
 for (let sent = 0; sent < total; await sleep(open < MAX_OPEN ? TICK_MS : 1)) {
   const due = Math.min(total, Math.ceil(((performance.now() - startedAt) / 1000) * Number(rate)));
   for (; sent < due && open < MAX_OPEN; sent++) {
-    payload.writeUInt32BE(sent); // equal contents are delivered once
+    payload.writeUInt32BE(sent); // identical contents are delivered only once
     open += 1;
     speaker.sidecar
       .call("topic.publish", { topic_id, payload_b64: payload.toString("base64") })

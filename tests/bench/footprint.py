@@ -1,4 +1,4 @@
-"""What a sidecar costs while it does nothing: CPU, disk, and the imports behind its start."""
+"""Cost of an idle sidecar: CPU, disk space, and the imports at its start."""
 
 import os
 import subprocess
@@ -14,7 +14,7 @@ from rows import Row, median
 
 ROOT = Path(__file__).parents[2]
 IDLE_S = 5.0
-LOADED_S = 2.0  # whatever is loaded after the first answer is loaded by then
+LOADED_S = 2.0  # lazy imports after the first response are done by then
 PACKAGES_SHOWN = 6
 MAX_MB, MAX_ARCHIVE_MB = 40, 12.5
 
@@ -55,7 +55,7 @@ def size(directory: Path, scratch: Path) -> Iterator[Row]:
 
 
 def imports(count: int) -> Iterator[Row]:
-    """The lazy part, unfrozen: this interpreter, the sources beside this file."""
+    """Measure imports unfrozen, with this interpreter and the sources of this checkout."""
     ms, modules = [], 0
     for _ in range(count):
         done = _python("-c", _LOAD)

@@ -1,10 +1,11 @@
-"""`make bench-growth`: what twice as much costs, four times in a row. Linux.
+"""`make bench-growth`: cost of doubling the load, four times in a row. Linux.
 
     python tests/bench/growth.py [--accept]
 
-Messages and topics: CPU seconds of two frozen sidecars that talk. Peers: CPU of one endpoint, each of whose
-connections says something every second of a virtual minute. DHT nodes: questions of a look-up in a simulated
-network. Fails when CPU grows faster than its cause, or questions faster than the logarithm of the network.
+Messages and topics: CPU seconds of two frozen sidecars in one topic. Peers: CPU time of one endpoint whose
+connections each send something every second of a virtual minute. DHT nodes: queries per lookup in a simulated
+network. Fails when CPU time grows faster than the load, or queries faster than the logarithm of the network
+size.
 """
 
 from __future__ import annotations
@@ -30,23 +31,23 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 from sim.dht_scenarios import look_up, publish, settled
 
-TOLERANCE = 1.15  # CPU time repeats within a tenth
+TOLERANCE = 1.15  # CPU time varies by a tenth between runs
 SAID_PER_TOPIC = 20
 ALPN = "kukuri-sidecar/bench/0"
 
 
 def messages(rate: int) -> float:
-    """CPU seconds of both sidecars for three seconds of talk."""
+    """Return the CPU seconds of both sidecars for three seconds of messages at this rate."""
     return talk(SidecarPair(BINARY), rate=rate, size=256, seconds=3)["cpu_us"] * rate * 3 / 1e6
 
 
 def topics(count: int) -> float:
-    """CPU seconds of both sidecars to join so many topics together and say something in each."""
+    """Return the CPU seconds of both sidecars to join ``count`` topics and publish in each."""
     first, second = SidecarPair(BINARY).start()
     with first, second:
         info = json.loads(first.call(request("node.info")))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
-        time.sleep(2)  # whatever is loaded after the first answer is loaded by then
+        time.sleep(2)  # lazy imports after the first response are done by then
         before = cpu_seconds(first.pid) + cpu_seconds(second.pid)
         ids = [number.to_bytes(32, "big").hex() for number in range(count)]
         for number, topic in enumerate(ids):
@@ -58,7 +59,7 @@ def topics(count: int) -> float:
             if b'"state":"joined"' in line:
                 waiting -= {topic for topic in waiting if topic.encode() in line}
         for topic in ids:
-            for serial in range(SAID_PER_TOPIC):  # equal ones would be delivered once
+            for serial in range(SAID_PER_TOPIC):  # identical messages would be delivered only once
                 payload = base64.b64encode(serial.to_bytes(64, "big")).decode()
                 first.call(request("topic.publish", {"topic_id": topic, "payload_b64": payload}))
             for _ in range(SAID_PER_TOPIC):
@@ -68,7 +69,10 @@ def topics(count: int) -> float:
 
 
 def peers(count: int) -> float:
-    """CPU seconds of an endpoint for a minute of its clock, in which each peer says and hears 60 messages."""
+    """Return the CPU seconds of an endpoint for a virtual minute.
+
+    Each peer sends and receives 60 messages.
+    """
     limits = QuicLimits(max_connections=count)
     hub = EndpointCore(SecretKey(bytes(31) + b"\1"), alpns=[ALPN], limits=limits, rng=Random(0))
     here = SocketAddr("127.0.0.1", 1)
@@ -110,7 +114,7 @@ def peers(count: int) -> float:
 
 
 def dht_nodes(count: int) -> float:
-    """Questions that a look-up asks in a network of so many nodes."""
+    """Return the queries per lookup in a network of ``count`` nodes."""
     sim, _ = settled(count, seed=1)
     items, _ = publish(sim, 50)
     return look_up(sim, items, 0.2).questions
@@ -125,13 +129,13 @@ GROWTHS: dict[str, tuple[Callable[[int], float], int, str]] = {
 
 
 def is_fair(name: str, counts: list[int], costs: list[float]) -> bool:
-    """Say whether the cost grows no faster than it may."""
+    """Say whether the cost grows no faster than allowed."""
     causes = [log(count) for count in counts] if name == "DHT nodes" else counts
     return costs[-1] / costs[0] <= causes[-1] / causes[0] * TOLERANCE
 
 
 def main() -> int:
-    """Return 1 when something grows too fast."""
+    """Return 1 when a cost grows too fast."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

@@ -1,4 +1,4 @@
-"""A child process as a host sees it: lines in and out, memory, CPU, the moment it is gone. Linux."""
+"""A child process from its host's view: lines in and out, memory, CPU time, moment of exit. Linux."""
 
 import fcntl
 import json
@@ -21,7 +21,7 @@ PING = b'{"jsonrpc":"2.0","id":1,"method":"ping"}\n'
 
 
 def request(method: str, params: dict[str, Any] | None = None, request_id: int | None = 1) -> bytes:
-    """One line; without an id a notification."""
+    """Return one request line; without an id it is a notification."""
     message: dict[str, Any] = {"jsonrpc": "2.0", "method": method, "params": params or {}}
     if request_id is not None:
         message["id"] = request_id
@@ -47,7 +47,7 @@ class Memory(NamedTuple):
 
 @dataclass(frozen=True)
 class Program:
-    """What to start, and a line that it answers."""
+    """A command, and a request line that it answers."""
 
     command: Sequence[str]
     line: bytes
@@ -57,12 +57,15 @@ class Program:
 
 
 class Host:
-    """Starts a program with pipes on stdin and stdout. ``via_parent`` puts a shell between us and it."""
+    """Starts a program with pipes on stdin and stdout.
+
+    ``via_parent`` starts a shell as the program's parent.
+    """
 
     def __init__(self, program: Program, *, via_parent: bool = False) -> None:
         command = program.command
         self.started_at = time.perf_counter()
-        if via_parent:  # `exit` keeps the shell from becoming the program
+        if via_parent:  # `exit` keeps the shell from replacing itself by the program
             command = ["sh", "-c", f"{shlex.join(command)}; exit $?"]
         self.child = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0
@@ -77,7 +80,7 @@ class Host:
 
     @property
     def pid(self) -> int:
-        """The program's pid; behind a shell it is known once the program has answered."""
+        """Return the program's pid; behind a shell it is known after the program's first response."""
         if not self._pid:
             (self._pid,) = children(self.child.pid)
         return self._pid
@@ -87,7 +90,7 @@ class Host:
             data = data[os.write(self.stdin, data) :]
 
     def read_line(self, timeout_s: float = ANSWER_TIMEOUT_S) -> bytes:
-        """The next line; TimeoutError or EOFError instead of a bench that hangs."""
+        """Return the next line; raises TimeoutError or EOFError."""
         until = time.monotonic() + timeout_s
         while b"\n" not in self._rest:
             if not select.select([self.stdout], [], [], max(0.0, until - time.monotonic()))[0]:
@@ -100,7 +103,7 @@ class Host:
         return line
 
     def call(self, line: bytes) -> bytes:
-        """Send one request, return its answer; an error is none."""
+        """Send one request and return its response; raises if that is an error."""
         self.write(line)
         answer = self.read_line()
         if b'"error"' in answer:
@@ -108,7 +111,7 @@ class Host:
         return answer
 
     def unread_bytes(self) -> int:
-        """How much waits in the stdout pipe."""
+        """Return how many bytes wait in the stdout pipe."""
         (count,) = struct.unpack("i", fcntl.ioctl(self.stdout, termios.FIONREAD, bytes(4)))
         return int(count)
 
@@ -121,7 +124,7 @@ class Host:
         self.child.stdout.close()
 
     def end(self) -> None:
-        """Close both pipes and reap; kill what does not leave by itself."""
+        """Close both pipes and reap the process; kill it if it does not exit by itself."""
         self.close_stdin()
         self.close_stdout()
         try:
@@ -146,7 +149,7 @@ def children(pid: int) -> list[int]:
 
 
 def tree(pid: int) -> list[int]:
-    """The process and everything it started."""
+    """Return the process and all its descendants."""
     return [pid, *(found for child in children(pid) for found in tree(child))]
 
 
@@ -162,12 +165,12 @@ def memory(pid: int) -> Memory:
 
 
 def cpu_seconds(pid: int) -> float:
-    """CPU time of one process, of its ended threads too; finer than ticks."""
-    return time.clock_gettime(~pid << 3 | 2)  # what clock_getcpuclockid(3) returns, which Python lacks
+    """Return the CPU time of one process, including its ended threads; finer than clock ticks."""
+    return time.clock_gettime(~pid << 3 | 2)  # the value of clock_getcpuclockid(3), which Python lacks
 
 
 def cpu_ticks(pid: int) -> int:
-    """User and system time of all threads, in clock ticks of 10 ms."""
+    """Return user and system time of all threads, in clock ticks of 10 ms."""
     total = 0
     for member in tree(pid):
         fields = Path(f"/proc/{member}/stat").read_text().rpartition(")")[2].split()
@@ -176,12 +179,12 @@ def cpu_ticks(pid: int) -> int:
 
 
 def files(directory: Path) -> list[Path]:
-    """All regular files below it."""
+    """Return all regular files below the directory."""
     return [file for file in directory.rglob("*") if file.is_file() and not file.is_symlink()]
 
 
 def seconds_until_gone(pid_fd: int, limit_s: float) -> float | None:
-    """Wait for the end of a process, ours or not; None: it still lives."""
+    """Wait until any process ends; return None if it still runs after the limit."""
     poll = select.poll()
     poll.register(pid_fd, select.POLLIN)
     start = time.perf_counter()

@@ -1,9 +1,9 @@
-"""More than usual: hubs at 10,000 messages a second, and a host that publishes as fast as it may. Linux.
+"""Overload: hubs at 10,000 messages a second, and a host that publishes as fast as it can. Linux.
 
     make bench-load [ARGS="--seconds 10"]
 
-The hub runs from sources, one process for each role (scenarios.py); the overload goes through two frozen
-sidecars. Every accepted message must arrive, or be counted where it was lost.
+The hub runs from sources, one process per role (scenarios.py); the publishing host uses two frozen sidecars.
+Every accepted message must arrive, or be counted as lost.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from kukuri_sidecar.node.topics.gossip_link import MAX_STREAM_BACKLOG_BYTES
 
 BINARY = Path(__file__).parents[2] / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
 TURNS = 3
-OURS = Variant("ours", limits={"max_stream_backlog_bytes": MAX_STREAM_BACKLOG_BYTES})  # as a sidecar has it
+OURS = Variant("ours", limits={"max_stream_backlog_bytes": MAX_STREAM_BACKLOG_BYTES})  # a sidecar's default
 BUSY = ("core_percent", "receivers_percent", "source_percent")
-UNANSWERED = 200  # a sidecar refuses what waits behind 288
+UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD_BYTES = 1024
-QUIET_S = 2.0  # nothing has come for so long: nothing will
+QUIET_S = 2.0  # after this time without a message, no more are expected
 MISSED = re.compile(rb'"missed":(\d+)')
 
 
@@ -38,7 +38,7 @@ def hubs(seconds: float) -> None:
         name = f"hub 1 -> 5, 10,000 x {size} B: p99, ms"
         try:
             runs = [hub(OURS, rate=10_000, size=size, seconds=seconds) for _ in range(TURNS)]
-        except RuntimeError as exc:  # the hub ends when a peer's backlog passes all bounds
+        except RuntimeError as exc:  # the hub fails when a peer's backlog exceeds its limit
             print(Row(name, f"does not hold: {str(exc)[-40:]}", f"<= {limit_ms}", False), flush=True)
             continue
         p99, *busy = (median(run[figure] for run in runs) for figure in ("p99_ms", *BUSY))
@@ -47,7 +47,7 @@ def hubs(seconds: float) -> None:
 
 
 class Ears:
-    """What the second host hears."""
+    """Counts what the second host receives."""
 
     def __init__(self, host: Host) -> None:
         self._host = host

@@ -1,4 +1,4 @@
-"""The local network's figures: how soon two laptops on a table meet, and what it costs to be alone.
+"""Local discovery: how soon two sidecars on one link meet, and what an idle one costs.
 
     make bench-local [ARGS="--runs 30 --seconds 120"]
 
@@ -17,11 +17,11 @@ import anyio
 from peers.lan import Machine, lan
 from peers.sidecar import Json, node
 
-SETTLE_S = 20.0  # the first questions come close together
+SETTLE_S = 20.0  # the first multicast queries are sent at short intervals
 
 
 async def meet(here: Machine, there: Machine) -> float:
-    """Return the seconds from starting the second sidecar to its first neighbour, by topic name alone."""
+    """Return the seconds from the second sidecar's start to its first neighbor, found by topic name alone."""
     config: Json = {"net": {}, "enable_dht": False, "enable_local": True}
     async with node(config=config, prefix=here.prefix, frozen=True) as a:
         await a.call("topic.join", topic="a table")
@@ -33,7 +33,7 @@ async def meet(here: Machine, there: Machine) -> float:
 
 
 def wake_ups(pid: int) -> int:
-    """How often the process has gone to sleep: once per wake-up."""
+    """Return how often the process went to sleep, which is the number of its wake-ups."""
     total = 0
     for task in Path(f"/proc/{pid}/task").iterdir():
         for line in (task / "status").read_text().splitlines():
@@ -48,7 +48,7 @@ def cpu_ms(pid: int) -> float:
 
 
 def packets(pid: int) -> int:
-    """How many datagrams were sent from the process's namespace, on all links."""
+    """Return how many datagrams were sent from the process's network namespace, on all links."""
     text = Path(f"/proc/{pid}/net/snmp").read_text()
     names, values = (line.split() for line in text.splitlines() if line.startswith("Udp:"))
     v6 = dict(line.split() for line in Path(f"/proc/{pid}/net/snmp6").read_text().splitlines())
@@ -56,12 +56,12 @@ def packets(pid: int) -> int:
 
 
 async def idle(machine: Machine, seconds: float, *, enable_local: bool) -> list[float]:
-    """Return wake-ups, packets and milliseconds of CPU time per minute of a sidecar that nobody answers."""
+    """Return wake-ups, packets and CPU milliseconds per minute of a sidecar that is alone on its link."""
     config: Json = {"net": {}, "enable_dht": False, "enable_local": enable_local}
     async with node(config=config, prefix=machine.prefix, frozen=True) as host:
         await host.call("topic.join", topic="nobody else is here")
         await anyio.sleep(SETTLE_S)
-        pid = host.process.pid  # `ip netns exec` becomes the program
+        pid = host.process.pid  # `ip netns exec` replaces itself by the program
         before = [figure(pid) for figure in (wake_ups, packets, cpu_ms)]
         await anyio.sleep(seconds)
         after = [figure(pid) for figure in (wake_ups, packets, cpu_ms)]

@@ -1,8 +1,8 @@
-"""How long a DHT look-up takes beside libtorrent and npm bittorrent-dht, in one network of 200 nodes.
+"""DHT lookup time beside libtorrent and npm bittorrent-dht, in one network of 200 nodes.
 
-Each item is looked up by all of them, one after the other; the clock stops when a node says which value is
-the newest, which libtorrent does only after the last of the dead has had its 15 s. A fifth of the network is
-dead, and whoever lives answers after 80 ms.
+All three look up each item, one after the other. A lookup ends when the node reports the newest value;
+libtorrent does so only after the 15 s timeout of the last dead node. A fifth of the nodes are dead; the
+others answer after 80 ms.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from peers.dht_server import dht_server
 from peers.libtorrent_net import TOLERANT, LibtorrentNode, wait_for
 
 NETWORK = ("--nodes", "200", "--dead", "0.2", "--delay-ms", "80")
-KNOWN = 8  # good contacts, before anybody is asked for anything
+KNOWN = 8  # good contacts in the routing table before the first lookup
 LookUp = Callable[[EndpointId], Awaitable[bool]]
 
 
 async def look_ups(count: int) -> list[Row]:
-    """Let everybody find ``count`` items, and compare."""
+    """Let every implementation find ``count`` items; return a row per implementation."""
     ms: dict[str, list[float]] = {}
     async with _nodes() as (publish, finders):
         for number in range(count):

@@ -1,10 +1,11 @@
-"""Host to host over a line that loses packets: sidecars beside native Rust nodes on the same line, in turns.
+"""Messages from host to host over a lossy link: sidecars and native Rust nodes take turns on it.
 
-Once on each line the sidecars go by Reno and by Cubic, as aioquic has them; a minute later they give up.
+On each link the sidecars also run once with aioquic's Reno and once with its Cubic. A run fails when messages
+are still missing a minute after the last publish.
 
     make bench-loss [ARGS="--turns 5 --seconds 10"]
 
-Two machines 50 ms apart, there and back; 1,000 messages of 256 B a second in one topic of iroh-gossip. Needs
+Two machines with 50 ms round trip time; 1,000 messages of 256 B a second in one topic of iroh-gossip. Needs
 root, Linux.
 """
 
@@ -24,9 +25,9 @@ from lab.net import lab
 DELAY_S = 0.025  # each way
 RATE = 1_000
 MESSAGE_BYTES = 256
-LATE_S = 60.0  # a controller that takes each loss for a full queue falls far behind
+LATE_S = 60.0  # a controller that takes each loss for congestion falls far behind
 CLASSIC = Path(__file__).with_name("classic.py")
-GOALS_MS = {0.0: None, 0.01: 250, 0.05: 500}  # by loss, of the sidecar's p99
+GOALS_MS = {0.0: None, 0.01: 250, 0.05: 500}  # largest p99 of the sidecar, by loss rate
 
 
 def main() -> None:

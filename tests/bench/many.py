@@ -1,9 +1,9 @@
-"""Many sidecars in one topic, 15 ms apart: how long until everybody has a message? Needs root, Linux.
+"""Many sidecars in one topic, 15 ms apart: time until all have received a message. Needs root, Linux.
 
     make bench-many [ARGS="--count 50 --rate 10 --seconds 20"]
 
-Frozen binaries on machines of their own; each message carries the moment at which its publisher's host wrote
-it, each event the one at which its sidecar had it.
+Each frozen binary runs on its own emulated machine. Each message carries the time at which the publishing
+host wrote it, each event the time at which its sidecar received the message.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from rows import Row, quantile, stolen_s
 from lab.net import lab
 from peers.sidecar import Sidecar, node
 
-DELAY_S = 0.0075  # each way: a round trip of 15 ms
-SETTLE_S = 15.0  # everybody has neighbours
-INTRODUCTION_S = 0.1  # between first words: each publisher's first message goes to everybody by all ways
+DELAY_S = 0.0075  # each way: 15 ms round trip time
+SETTLE_S = 15.0  # until all sidecars have neighbors
+INTRODUCTION_S = 0.1  # introduce publishers one by one: a first message is flooded over all links
 TOPIC = "50" * 32
 PAYLOAD_BYTES = 256
 LATE_S = 3.0
-NICENESS = 10  # of this program, which is the host of all: its work would be on fifty other machines
+NICENESS = 10  # this program is the host of all sidecars
 
 
 async def measure(count: int, rate: float, seconds: float) -> None:

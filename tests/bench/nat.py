@@ -1,9 +1,10 @@
-"""Who reaches whom directly through which routers, how soon, beside iroh's own node (G16). Linux, root.
+"""Hole punching through each pair of router types: success and time, beside iroh's own node. Linux, root.
 
     make nat [ARGS="--only home symmetric"]
 
-Rows dial, columns are dialled. They know the other's id and relay, no address; n0's relay and some DHT nodes
-are all that is public. Two more figures: what a relay adds to a round trip, and a dead one to a direct dial.
+Rows dial, columns are dialled. A dialler knows the other's id and relay, but no address; only a relay and
+some DHT nodes have public addresses. Two more figures: the round trip time that a relay adds, and the delay
+that a dead relay adds to a direct dial.
 """
 
 from __future__ import annotations
@@ -31,23 +32,23 @@ from lab.net import Host, Lab, lab
 from peers.peer import PeerError, RustPeer, binary, running, rust_peer
 from peers.sidecar import BINARY, Json, Sidecar, node
 
-NETWORK = "11.201"  # public addresses, or nobody would take them for places worth a dial
+NETWORK = "11.201"  # public addresses: private ones from public sources would not be dialled
 RTT_S = 0.04
-LIMIT_S = 3.0  # G16
-PATIENCE_S = 5.0  # after that the way stays what it is
+LIMIT_S = 3.0  # longest time to a connection, direct or relayed
+PATIENCE_S = 5.0  # a path that is still relayed after this time counts as relayed
 START_S = 20.0
-VOTERS = 8  # networks with DHT nodes, which tell everybody his address
-DEAD_RELAY = "http://11.201.250.1/"  # routed, and nobody is there
+VOTERS = 8  # networks with DHT nodes; their responses tell each node its public address
+DEAD_RELAY = "http://11.201.250.1/"  # routed, but no host has this address
 DIALS = 20
 
 
 @dataclass(frozen=True)
 class Meeting:
-    """Seconds since the dial began; ``direct_s`` None: the relay it is."""
+    """Seconds since the dial began; ``direct_s`` is None when the path stayed relayed."""
 
     connected_s: float
     direct_s: float | None
-    relay_rtt_ms: float | None = None  # of the handshake
+    relay_rtt_ms: float | None = None  # round trip time of the handshake
 
     def __str__(self) -> str:
         return f"relay {self.connected_s:.2f} s" if self.direct_s is None else f"direct {self.direct_s:.2f} s"
@@ -58,12 +59,12 @@ Start: TypeAlias = Callable[[Host], AbstractAsyncContextManager[Any]]
 Meet: TypeAlias = Callable[[Any, str], Awaitable[Meeting]]
 
 
-# --- who meets ------------------------------------------------------------------------------------------
+# --- participants -------------------------------------------------------------------------------------------
 
 
 @contextmanager
 def voters(net: Lab) -> Iterator[list[str]]:
-    """DHT nodes in several networks; yields what to bootstrap from."""
+    """Run DHT nodes in several networks; yields their bootstrap addresses."""
     crowd = net.host(1 + VOTERS)
     program = [sys.executable, str(Path(__file__).with_name("dht_crowd.py"))]
     arguments = [NETWORK, crowd.number + 1, VOTERS, 2 * VOTERS, 0]
@@ -75,24 +76,24 @@ def voters(net: Lab) -> Iterator[list[str]]:
 
 @asynccontextmanager
 async def ready(host: Host, config: Json) -> AsyncIterator[Sidecar]:
-    """A sidecar that has a home relay and has heard how the DHT sees it."""
+    """Run a sidecar; yields it once it has a home relay and the DHT has told it its public address."""
     async with node(prefix=host.prefix, config=config, frozen=BINARY.exists()) as one:
         if (await one.call("node.info"))["relay_url"] is None:
             await one.wait("node.changed", START_S, relay_url=config["relay"]["urls"][0])
         if host.address != host.public and not await is_seen(one, host):
-            with anyio.move_on_after(PATIENCE_S):  # it never is at one place behind a symmetric router
+            with anyio.move_on_after(PATIENCE_S):  # never true behind a symmetric router
                 while not await is_seen(one, host):
                     await one.wait("node.changed", START_S)
         yield one
 
 
 async def is_seen(one: Sidecar, host: Host) -> bool:
-    """Say whether a node knows its public address."""
+    """Say whether the node knows its public address."""
     return host.public in str((await one.call("node.info"))["addresses"])
 
 
 async def sidecars_meet(one: Sidecar, ticket: str) -> Meeting:
-    """Let one dial whom the ticket names."""
+    """Let one sidecar dial the peer of the ticket."""
     began, began_ms = time.perf_counter(), 1000 * time.time()
     connected = await one.call("peer.connect", peer=ticket)
     connected_s = time.perf_counter() - began
@@ -106,7 +107,7 @@ async def sidecars_meet(one: Sidecar, ticket: str) -> Meeting:
 
 
 async def rust_nodes_meet(one: RustPeer, ticket: str) -> Meeting:
-    """The same with iroh's own node."""
+    """Let one of iroh's own nodes dial the peer of the ticket."""
     limit_ms = round(1000 * PATIENCE_S)
     try:
         answer = await one.command("reach", within_s=3 * PATIENCE_S, peer=ticket, timeout_ms=limit_ms)
@@ -117,7 +118,7 @@ async def rust_nodes_meet(one: RustPeer, ticket: str) -> Meeting:
 
 
 async def matrix(net: Lab, relay: str, kinds: Sequence[str], start: Start, meet: Meet) -> Found:
-    """Let a dialler behind each kind of router meet somebody behind each, some pairs at a time."""
+    """Dial from behind each router type to a peer behind each type, several pairs at a time."""
     found: Found = {}
     async with AsyncExitStack() as stack:
         rows, columns = [
@@ -137,7 +138,7 @@ async def matrix(net: Lab, relay: str, kinds: Sequence[str], start: Start, meet:
 
 
 async def direct_dials(net: Lab, relayed: Found) -> Iterator[Row]:
-    """Dial a public peer, with and without a relay in its ticket and our configuration that is not there."""
+    """Dial a public peer with and without a dead relay in its ticket and in our configuration."""
     times: dict[bool, list[float]] = {False: [], True: []}
     rtts_ms: list[float] = []
     config: Json = {"net": {}, "enable_dht": False}
@@ -160,7 +161,7 @@ async def direct_dials(net: Lab, relayed: Found) -> Iterator[Row]:
                 assert connected["path"] == "direct"
                 rtts_ms.append(connected["rtt_ms"])
                 await one.call("peer.disconnect", endpoint_id=other.endpoint_id, forget=True)
-                await anyio.sleep(0.25)  # a stranger may shake hands four times a second (trust.md D1)
+                await anyio.sleep(0.25)  # the handshake limit per network is four a second
     cost_ms = 1000 * (median(times[True]) - median(times[False]))
     added_ms = median(one.relay_rtt_ms for one in relayed.values() if one.relay_rtt_ms) - median(rtts_ms)
     return iter(
@@ -174,7 +175,7 @@ async def direct_dials(net: Lab, relayed: Found) -> Iterator[Row]:
     )
 
 
-# --- what is said ---------------------------------------------------------------------------------------
+# --- output -------------------------------------------------------------------------------------------------
 
 
 def show(title: str, kinds: Sequence[str], found: Found) -> None:

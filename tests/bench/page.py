@@ -1,4 +1,4 @@
-"""The page of the bench: README.md with its table and pictures, made from accepted.json."""
+"""Generates the bench's page from accepted.json: README.md with its table and pictures."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ INK, PALE, OURS, OVER = "#333333", "#dddddd", "#1f5fa8", "#c9772b"
 
 
 def accepted() -> dict[str, Any]:
-    """Return what was accepted last: machine, figures by row, growth."""
+    """Return the accepted results: machine, figures by row, growth."""
     return json.loads(ACCEPTED.read_text()) if ACCEPTED.exists() else {"figures": {}}
 
 
 def accept(result: dict[str, Any]) -> None:
-    """Keep a result and draw the page from it."""
+    """Store a result as accepted and regenerate the page."""
     ACCEPTED.write_text(json.dumps(result, indent=2) + "\n")
     verdicts = [judge(budget, result["figures"], {}) for budget in load()]
     lines = ["| What | Measured | Budget | |", "|---|---|---|---|"]
@@ -38,7 +38,7 @@ def accept(result: dict[str, Any]) -> None:
 
 
 def draw_budgets(verdicts: list[Verdict]) -> None:
-    """One bar per budget: how much of it is used."""
+    """Draw one bar per budget: its used share."""
     plt = _pyplot()
     figure, axes = plt.subplots(figsize=(9, 0.32 * len(verdicts) + 0.9), layout="constrained")
     fills = [verdict.budget.fill(verdict.value or 0) for verdict in verdicts]
@@ -53,7 +53,7 @@ def draw_budgets(verdicts: list[Verdict]) -> None:
 
 
 def draw_growth(growth: Mapping[str, Mapping[str, Any]]) -> None:
-    """One panel per cause, both scales logarithmic, beside what linear would be."""
+    """Draw one panel per kind of load, both axes logarithmic, with a line for linear growth."""
     plt = _pyplot()
     figure, panels = plt.subplots(1, len(growth), figsize=(12, 3.2), layout="constrained")
     for axes, (name, line) in zip(panels, growth.items(), strict=True):
@@ -70,7 +70,7 @@ def draw_growth(growth: Mapping[str, Mapping[str, Any]]) -> None:
     figure.savefig(HERE / "growth.png", dpi=100)
 
 
-def _pyplot() -> Any:  # Any: matplotlib's module, which takes a second to import
+def _pyplot() -> Any:  # matplotlib's module, whose import takes a second
     import matplotlib as mpl
 
     mpl.use("Agg")

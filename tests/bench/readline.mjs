@@ -1,4 +1,4 @@
-// The least a Node sidecar does: readline, JSON.parse, one answer. For comparison only.
+// A minimal sidecar in Node: readline, JSON.parse, one response. For comparison only.
 import readline from 'node:readline';
 
 const lines = readline.createInterface({ input: process.stdin, crlfDelay: Infinity });

@@ -1,8 +1,8 @@
 """One process of a scenario: `python roles.py ROLE OPTIONS [CONTACT]`. Driven by `scenarios.py`.
 
-First line out: the contact of its endpoint. Then a JSON object for every line in, and none after the last.
-Messages are a 4-byte length, 8 bytes of clock (monotonic, ns), a serial number and noise; every receiver cuts
-them out, as a real consumer must.
+Prints the contact of its endpoint first, then one JSON object per input line, and nothing after the last.
+Messages are a 4-byte length, 8 bytes of clock (monotonic, ns), a serial number and random bytes; every
+receiver parses them from the stream, as a real application must.
 """
 
 import hashlib
@@ -20,13 +20,13 @@ from transports import KINDS
 
 HEAD = 4
 STAMP = slice(4, 12)
-TICK_S = 0.002  # how often the paced source looks at the clock
-PACED_AT_ONCE = 256  # messages per write of a source that was held up: a stream takes 1 MiB
-STREAMED_AT_ONCE = 64  # messages per write: what the Rust endpoint needs to be fast from Python
+TICK_S = 0.002  # interval at which the paced source checks the clock
+PACED_AT_ONCE = 256  # messages per write of a delayed source; a stream takes 1 MiB
+STREAMED_AT_ONCE = 64  # messages per write; the Rust endpoint is slow from Python with smaller writes
 
 
 class Frames:
-    """Cuts messages out of a stream."""
+    """Parses messages from a stream."""
 
     def __init__(self) -> None:
         self._rest = b""
@@ -45,7 +45,7 @@ class Frames:
 
 
 class Meter:
-    """CPU time of all threads of this process between two moments, and wall time."""
+    """CPU time of all threads of this process and wall time, between two moments."""
 
     def __init__(self) -> None:
         self._cpu, self._wall = time.process_time(), time.monotonic()
@@ -55,7 +55,10 @@ class Meter:
 
 
 def messages(first: int, last: int, size: int, padding: bytes, due_s: float = inf) -> bytes:
-    """Stamped with now, or with when they were due: what waits for room in a stream is late, too."""
+    """Return messages stamped with the current time or their due time.
+
+    Due times count the wait for room in a stream as latency.
+    """
     stamp = int(min(time.monotonic(), due_s) * 1e9)
     head = size.to_bytes(HEAD, "big") + stamp.to_bytes(8, "big")
     return b"".join([head + serial.to_bytes(8, "big") + padding for serial in range(first, last)])
@@ -70,7 +73,7 @@ async def asked() -> None:
 
 
 class Sink:
-    """Counts what arrives, and how long it took."""
+    """Counts received messages and their latency."""
 
     def __init__(self, options: dict[str, Any]) -> None:
         self.options = options
@@ -112,7 +115,7 @@ class Sink:
 
 
 class Source:
-    """Writes `count` messages, as fast as it may or at `rate` per second."""
+    """Writes `count` messages, as fast as possible or at `rate` per second."""
 
     def __init__(self, options: dict[str, Any]) -> None:
         self.options = options
@@ -145,7 +148,7 @@ class Source:
 
 
 class Hub:
-    """Passes every new message on to `fan` connections, as a node with that many neighbours does."""
+    """Forwards every new message to `fan` connections, as a gossip node with that many neighbors does."""
 
     def __init__(self, options: dict[str, Any]) -> None:
         self.options = options
@@ -185,7 +188,7 @@ async def main(role: str, options: dict[str, Any], contact: Any) -> None:
         say(endpoint.contact)
         with anyio.move_on_after(2 * options["patience_s"]):
             await part.run(endpoint, contact)
-            await anyio.sleep_forever()  # the others may still want our acknowledgements; `Part` ends us
+            await anyio.sleep_forever()  # others may still need our acknowledgements
         os._exit(1)  # the thread that reads stdin cannot be cancelled
 
 

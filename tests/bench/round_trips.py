@@ -1,8 +1,8 @@
-"""Requests on a running program: one at a time, and as many as it takes.
+"""Requests to a running program: one at a time, and pipelined.
 
-All programs live side by side and take turns, so that a change of the machine meets all of them; what `cat`
-needs is the floor. They share one core with us: on two, the scheduler decides who is woken on a sleeping one,
-which takes 50 us, and the same program needed 15 or 70.
+All programs run side by side and take turns, so that load affects all of them; `cat` is the lower bound. They
+share one core with this process: on two cores the scheduler may have to wake a sleeping core, which takes 50
+us, and the same program measured 15 us or 70 us.
 """
 
 import os
@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from host import INITIALIZE, PING, PIPE_BYTES, Host, Program, request
 from rows import Row, median, quantile
 
-LOADED_S = 2.0  # whatever is loaded after the first answer is loaded by then
+LOADED_S = 2.0  # lazy imports after the first response are done by then
 WARM_UP = 300
 BLOCKS = 10
 BURST_LINES = 100
@@ -48,7 +48,7 @@ def round_trips(
         for name, sample in us.items():
             yield _row(name, sample)
 
-        del talks[LIBRARY]  # more than 288 at once are refused
+        del talks[LIBRARY]  # it refuses more than 288 requests at once
         rates: dict[str, list[float]] = {name: [] for name in talks}
         for _ in range(PIPELINED_RUNS):
             for name, (host, line) in talks.items():
@@ -59,7 +59,7 @@ def round_trips(
 
 
 def _talk(host: Host, line: bytes, count: int) -> list[float]:
-    """Microseconds of each round trip."""
+    """Return the microseconds of each round trip."""
     write, read, clock = os.write, os.read, time.perf_counter_ns
     stdin, stdout = host.stdin, host.stdout
     out = []
@@ -74,7 +74,7 @@ def _talk(host: Host, line: bytes, count: int) -> list[float]:
 
 
 def _pipelined(host: Host, line: bytes, count: int) -> float:
-    """Answers per second when requests come as fast as they are taken."""
+    """Return the responses per second when requests are sent as fast as they are accepted."""
     chunk = line * BURST_LINES
 
     def feed() -> None:

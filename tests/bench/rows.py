@@ -1,4 +1,4 @@
-"""What the bench says: one row per figure, beside its target where there is one."""
+"""Output of the bench: one row per figure, beside its target if it has one."""
 
 import os
 from collections.abc import Iterable, Sequence
@@ -10,7 +10,7 @@ Figures: TypeAlias = dict[str, float | int | str | None]
 
 @dataclass(frozen=True)
 class Row:
-    """One line of the table. ``reached`` is None when there is no target."""
+    """One row of the table. ``reached`` is None when there is no target."""
 
     name: str
     value: str
@@ -27,7 +27,7 @@ class Row:
 
 
 def stolen_s() -> float:
-    """Return how long our cores have stood still for other guests of the host, since it started. Linux."""
+    """Return the seconds since boot that the hypervisor gave this machine's cores to other guests. Linux."""
     with open("/proc/stat") as file:
         return int(file.readline().split()[8]) / os.sysconf("SC_CLK_TCK")
 

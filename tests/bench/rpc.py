@@ -1,10 +1,10 @@
-"""Start-up, memory, round trips, ends and size of a frozen sidecar, beside their targets. Linux, stdlib only.
+"""Start-up, memory, round trips, exits and size of a frozen sidecar, beside their targets. Linux.
 
     python tests/bench/rpc.py dist/kukuri-sidecar/kukuri-sidecar [--json FILE] [--anchor] [--quick]
 
-Fair as performance.md section 1 asks: variants take turns, medians, CPU time beside wall time, and what the
-machine itself costs (`cat`, Node) in the same run. Wall times mean little under load, so the load is printed.
-The targets are those of host-and-packaging.md section 15.
+Needs only the standard library. For a fair comparison variants take turns, figures are medians, CPU time is
+shown beside wall time, and the cost of the machine itself (`cat`, Node) is measured in the same run. Wall
+times mean little under load, so the load is printed.
 """
 
 import argparse
@@ -29,7 +29,7 @@ from starts import resident, starts
 HERE = Path(__file__).parent
 ANCHOR = "deltachat-rpc-server"
 ANCHOR_LINE = request("get_all_account_ids").replace(b"{}", b"[]")
-MIN_BINARY_BYTES = 1 << 20  # the package also holds a small Python script of the same name
+MIN_BINARY_BYTES = 1 << 20  # the package also contains a small Python script of the same name
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""Who sends what to whom: each scenario runs its roles in processes of their own and returns figures."""
+"""Benchmark scenarios: each runs its roles in separate processes and returns figures."""
 
 import json
 import subprocess
@@ -15,12 +15,12 @@ PATIENCE_S = 30.0  # a scenario that takes longer has failed
 
 @dataclass(frozen=True)
 class Variant:
-    """One way to do the work: an endpoint of `transports.py`, its limits, and whose sources it runs."""
+    """One variant to compare: an endpoint of `transports.py`, its limits, and the sources it runs from."""
 
     name: str
     kind: str = "ours"
     limits: dict[str, Any] = field(default_factory=dict)
-    sources: Path | None = None  # another checkout's `sidecar` folder
+    sources: Path | None = None  # the `sidecar` folder of another checkout
 
     def options(self, **more: Any) -> dict[str, Any]:
         return {
@@ -71,7 +71,7 @@ class Part:
 
 
 def stream(variant: Variant, *, size: int, count: int) -> dict[str, float]:
-    """One stream as fast as it goes: messages per second, CPU microseconds per message of both ends."""
+    """One stream at full speed: messages per second, and CPU microseconds per message of both ends."""
     options = variant.options(size=size, count=count, expected=count)
     with Part(variant, "sink", options) as sink, Part(variant, "source", options, sink.contact) as source:
         sink.tell()
@@ -85,7 +85,7 @@ def stream(variant: Variant, *, size: int, count: int) -> dict[str, float]:
 
 
 def hub(variant: Variant, *, rate: int, size: int, seconds: float, fan: int = 5) -> dict[str, float]:
-    """1 -> `fan`: what each process costs in % of a core, and how late messages are at the far end."""
+    """One sender, `fan` receivers: CPU of each process in % of a core, message latency at the receivers."""
     count = int(rate * seconds)
     options = variant.options(size=size, count=count, expected=count * fan, fan=fan, rate=rate)
     with (
@@ -113,7 +113,7 @@ def _complete(variant: Variant, got: dict[str, float], expected: int) -> None:
 def in_turns(
     variants: Sequence[Variant], repetitions: int, scenario: Any, **options: Any
 ) -> dict[str, list[dict[str, float]]]:
-    """Run every variant once per round, so that a change of the machine meets all of them."""
+    """Run every variant once per round, so that load affects all of them."""
     runs: dict[str, list[dict[str, float]]] = {variant.name: [] for variant in variants}
     for _ in range(repetitions):
         for variant in variants:

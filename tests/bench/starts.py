@@ -1,4 +1,4 @@
-"""From spawn to the first answer, and what a program holds in memory then. Variants take turns."""
+"""Time from spawn to the first response, and memory use at that moment. Variants take turns."""
 
 import os
 import threading
@@ -46,7 +46,7 @@ def resident(sidecar: Program, references: Mapping[str, Program]) -> Iterator[Ro
     for _ in range(MEMORY_SAMPLES):
         with Host(sidecar) as host:
             host.call(PING)
-            first.append(memory(host.pid))  # at once: the rest is being loaded from here on
+            first.append(memory(host.pid))  # measured at once: lazy imports start now
             host.call(INITIALIZE)
             loaded.append(memory(host.pid))
     yield _memory_row("memory after the first answer", first, 22)
@@ -58,7 +58,7 @@ def resident(sidecar: Program, references: Mapping[str, Program]) -> Iterator[Ro
 
 
 def _start(program: Program, wall_ms: list[float], cpu_ms: list[float]) -> None:
-    """Add the milliseconds until the answer, and those of them that were spent on a CPU."""
+    """Start the program once; append wall and CPU milliseconds until its first response."""
     with Host(program) as host:
         host.call(program.line)
         wall_ms.append((time.perf_counter() - host.started_at) * 1000)
@@ -84,7 +84,7 @@ def _start_at_once(program: Program) -> list[float]:
 
 
 def _evict(directory: Path) -> None:
-    """Drop the program's own files from the page cache; libc and the like stay."""
+    """Drop the program's own files from the page cache; shared libraries such as libc stay."""
     for file in files(directory):
         fd = os.open(file, os.O_RDONLY)
         os.fsync(fd)  # only clean pages can be dropped

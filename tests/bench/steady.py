@@ -1,11 +1,11 @@
-"""What a sidecar costs over time: CPU, wake-ups and memory, idle or under load. Needs root, Linux.
+"""Cost of a long-running sidecar: CPU, wake-ups and memory, idle or under load. Needs root, Linux.
 
     make bench-idle [ARGS="--peers 50 --topics 10 --minutes 2"]
     make soak MINUTES=60 [RATE=1000]
 
-The frozen binary has every way of discovery switched on, each with a server that answers. Its peers are nodes
-of the same code in one other process, each with its own address. Under load Rust nodes take the place of
-some: in a topic of their own they say RATE messages of 256 B a second together.
+The frozen binary has every discovery source enabled, each with a server that answers. Its peers are nodes of
+the same code in one other process, each with its own address. Under load, Rust nodes replace some of them: in
+a separate topic they publish RATE messages of 256 B a second together.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from peers.peer import RustPeer, rust_peer
 from peers.serve import serving
 from peers.sidecar import Json, Sidecar, node
 
-SETTLE_S = 30.0  # everybody has met, the first records are out
+SETTLE_S = 30.0  # all peers are connected and the first records published
 SAMPLE_S = 5.0
 DHT_NODES = 30
 ORIGIN = "test"
@@ -44,19 +44,19 @@ def topic_id(number: int) -> str:
 
 
 def address(number: int) -> str:
-    """Where the peer lives."""
+    """Return the peer's address."""
     return f"10.77.0.{FIRST_HOST + number}"
 
 
-# --- the peers --------------------------------------------------------------------------------------------
+# --- the peers ----------------------------------------------------------------------------------------------
 
 
 async def crowd(peers: int, topics: int) -> None:
     """Run idle nodes; print their addresses and end with stdin."""
     from kukuri_sidecar.node.events import NodeEvent
     from kukuri_sidecar.node.node import Node
-    from kukuri_sidecar.node.opening import NodeOptions
-    from kukuri_sidecar.node.topics.service import JoinRequest
+    from kukuri_sidecar.node.startup import NodeOptions
+    from kukuri_sidecar.node.topics.topics import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
 
     def ignore(_: NodeEvent) -> None: ...
@@ -78,7 +78,7 @@ async def crowd(peers: int, topics: int) -> None:
 
 
 async def idle_crowd(stack: AsyncExitStack, there: Machine, peers: int, topics: int) -> list[str]:
-    """Start ``crowd`` in a process of its own; return its addresses."""
+    """Start ``crowd`` in a separate process; return its addresses."""
     program = [sys.executable, __file__, "--crowd", "--peers", str(peers), "--topics", str(topics)]
     process = await anyio.open_process([*there.prefix, *program], stderr=None)
     stack.push_async_callback(process.aclose)
@@ -92,7 +92,7 @@ async def idle_crowd(stack: AsyncExitStack, there: Machine, peers: int, topics: 
 
 
 async def talkers(stack: AsyncExitStack, there: Machine, options: argparse.Namespace) -> list[RustPeer]:
-    """Start nodes of iroh-gossip that know each other and the topic after the idle ones."""
+    """Start iroh-gossip nodes that know each other; their topic follows the idle ones' topics."""
     nodes: list[RustPeer] = []
     for number in range(options.peers - options.talkers, options.peers):
         peer = rust_peer(bind=f"{address(number)}:4433", prefix=there.prefix, quiet=True, rust_log="off")
@@ -102,11 +102,11 @@ async def talkers(stack: AsyncExitStack, there: Machine, options: argparse.Names
     return nodes
 
 
-# --- the sidecar ------------------------------------------------------------------------------------------
+# --- the sidecar --------------------------------------------------------------------------------------------
 
 
 async def discovery(stack: AsyncExitStack, there: Machine, store: Path) -> Json:
-    """Start a server for each way of discovery and return the configuration that names them."""
+    """Start a server for each discovery source and return the configuration that names them."""
     prefix, address = there.prefix, there.address
     dht = await stack.enter_async_context(
         serving("dht", "--bind", f"{address}:0", "--nodes", str(DHT_NODES), prefix=prefix)
@@ -127,9 +127,9 @@ async def discovery(stack: AsyncExitStack, there: Machine, store: Path) -> Json:
 
 
 class Size(NamedTuple):
-    """What a process holds, in MiB, after so many seconds.
+    """Memory of a process in MiB, after ``seconds``.
 
-    The kernel takes pages of files back that nobody reads: only the process's own ones tell whether it grows.
+    The kernel reclaims unused file-backed pages at any time, so only private pages show whether it grows.
     """
 
     at_s: float
@@ -144,14 +144,14 @@ def size(pid: int, at_s: float) -> Size:
 
 
 def growth_per_hour(sizes: Sequence[Size]) -> float:
-    """Growth of what is the process's own, in MiB per hour, by least squares."""
+    """Return the growth of private memory in MiB per hour, by least squares."""
     mean_at = sum(one.at_s for one in sizes) / len(sizes)
     spread = sum((one.at_s - mean_at) ** 2 for one in sizes)
     return 3600 * sum((one.at_s - mean_at) * one.own for one in sizes) / spread if spread else 0.0
 
 
 async def watch(host: Sidecar, seconds: float, every_s: float) -> tuple[float, float, list[Size]]:
-    """Return the share of a core in %, wake-ups a second, and the size again and again."""
+    """Return the CPU use in % of a core, the wake-ups a second, and the sampled sizes."""
     pid = host.process.pid
     start, cpu, woken = time.monotonic(), cpu_seconds(pid), wake_ups(pid)
     sizes = []
@@ -184,14 +184,14 @@ async def measure(options: argparse.Namespace) -> None:
             host = await stack.enter_async_context(node(config=config, prefix=here.prefix, frozen=True))
             for number in range(options.topics):
                 await host.join(topic_id(number), *contacts[number :: options.topics])
-            for contact in contacts:  # a topic of six does not need every line between them
+            for contact in contacts:  # a topic of six does not need all pairs connected
                 await host.call("peer.connect", peer=contact)
             if loud:
                 await host.join(topic_id(options.topics), *(one.address for one in loud))
             await anyio.sleep(SETTLE_S)
             for number, talker in enumerate(loud):
                 words = {"size": MESSAGE_BYTES, "seed": number, "rate_per_s": options.rate / options.talkers}
-                words |= {"topic_id": topic_id(options.topics), "count": 1 << 40}  # until it ends
+                words |= {"topic_id": topic_id(options.topics), "count": 1 << 40}  # unlimited
                 await talker.send({"command": "publish_many", **words})
             await anyio.sleep(SETTLE_S if options.rate else 0)
             before = await host.call("metrics.get")
@@ -201,7 +201,7 @@ async def measure(options: argparse.Namespace) -> None:
         print(f"{connected} peers, {options.topics} topics, load {os.getloadavg()[0]:.1f}")
         rss = [one.rss for one in sizes]
         if options.rate:
-            grown = growth_per_hour(sizes[len(sizes) // 5 :])  # pools and caches fill in the first fifth
+            grown = growth_per_hour(sizes[len(sizes) // 5 :])  # pools and caches fill during the first fifth
             print(Row("% of a core, wake-ups a second", f"{cpu:.1f}, {woken:.0f}"))
             print(Row("RSS peak, MiB", f"{max(rss):.1f}", "<= 75", max(rss) <= 75))
             print(Row("growth, MiB/h", f"{grown:.2f} over {options.minutes:g} min", "<= 1", grown <= 1))

@@ -1,7 +1,7 @@
-"""Host to host: one program publishes, its neighbour's host reads the event. Sidecars, or native Rust nodes.
+"""Host to host: one host publishes, the neighbor's host reads the event. Sidecars or native Rust nodes.
 
-Both speak JSON lines, so the same host drives them and the same clock judges them; what the host itself costs
-(a line written, a line read) is in every figure.
+Both speak JSON lines, so the same host code drives them and one clock measures them. Every figure includes
+the cost of the host itself: one line written, one line read.
 """
 
 import base64
@@ -16,17 +16,17 @@ from typing import Any, NamedTuple
 from host import Host, Program, cpu_seconds, request
 from rows import quantile
 
-TOPIC = os.urandom(32).hex()  # nobody else on this machine is in it
+TOPIC = os.urandom(32).hex()  # a topic that no other process on this machine uses
 READY_S = 20.0
-LOADED_S = 2.0  # whatever is loaded after the first answer is loaded by then
-LATE_S = 5.0  # after the last publish, unless told otherwise
+LOADED_S = 2.0  # lazy imports after the first response are done by then
+LATE_S = 5.0  # default time to wait after the last publish
 STAMP_BYTES = 8
-MAX_UNANSWERED = 200  # a sidecar refuses what waits behind 288
+MAX_UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD = b'"payload_b64":"'
 
 
 class Home(NamedTuple):
-    """Where a program runs: what stands before its command, and its address."""
+    """Where a program runs: the prefix of its command, and its address."""
 
     prefix: tuple[str, ...] = ()
     address: str = "127.0.0.1"
@@ -62,7 +62,7 @@ class SidecarPair:
 
 
 class RustPair:
-    """Two nodes of iroh-gossip (tests/peers/iroh-peer), release build."""
+    """Two iroh-gossip nodes (tests/peers/iroh-peer), release build."""
 
     def __init__(self, binary: Path, homes: tuple[Home, Home] = HERE) -> None:
         self._binary = str(binary)
@@ -76,7 +76,7 @@ class RustPair:
         ready = [json.loads(_read_until(host, b'"ready"')) for host in (first, second)]
         address = f"{ready[0]['endpoint_id']}@{ready[0]['addresses'][0]}"
         first.write(_command("join", topic_id=TOPIC))
-        _read_until(first, b'"ok"')  # whoever comes before that is not heard
+        _read_until(first, b'"ok"')  # a peer that connects before this is not noticed
         second.write(_command("join", topic_id=TOPIC, bootstrap=[address]))
         _read_until(second, b'"neighbor_up"')
         return first, second
@@ -89,7 +89,7 @@ class RustPair:
 def talk(
     pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: float, late_s: float = LATE_S
 ) -> dict[str, float]:
-    """Publish at `rate`; milliseconds until the other host has the event, CPU of both per message."""
+    """Publish at `rate`; return latency until the other host's event in ms, and CPU of both per message."""
     first, second = pair.start()
     with first, second:
         time.sleep(LOADED_S)
@@ -107,7 +107,7 @@ def talk(
 
         while len(late_ms) < count and seconds_in() < seconds + late_s:
             while sent < count and seconds_in() >= sent / rate and sent < answered + MAX_UNANSWERED:
-                due = start + int(sent / rate * 1e9)  # what waits for a busy program is late already
+                due = start + int(sent / rate * 1e9)  # the wait for a busy program counts
                 stamp = due.to_bytes(STAMP_BYTES, "big")
                 first.write(pair.publish(base64.b64encode(stamp + padding).decode(), sent))
                 sent += 1
@@ -141,7 +141,7 @@ def _command(name: str, **fields: Any) -> bytes:
 
 
 def answered(host: Host, line: bytes) -> Any:
-    """Send a request with id 1 and return its answer."""
+    """Send a request with id 1 and return its response."""
     host.write(line)
     answer = json.loads(_read_until(host, b'"id":1'))
     if "error" in answer:

@@ -1,4 +1,4 @@
-"""A budget is kept up to its bound, and what was accepted stays as good as it was."""
+"""Budgets: the limit itself is allowed, and accepted figures must not get much worse."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The endpoints that the bench compares, behind one small interface: bytes in by callback, out by stream.
+"""The endpoints that the bench compares, behind one interface: received bytes by callback, sent by stream.
 
 `Ours` is the production endpoint (`net/quic.py`). `Wheel` is the Rust endpoint of the PyPI package `iroh`,
-driven as fairly as Python can (performance.md 1.1): its generated binding copies bytes one by one, which is
-replaced by one memmove, and callers write many messages at once, because each call costs a thread hop.
+used as efficiently as Python can: its generated binding copies byte by byte, which is replaced by one
+memmove, and callers write many messages at once, because each call costs a thread hop.
 """
 
 import asyncio
@@ -19,11 +19,11 @@ BACKLOG_BYTES = 512 << 10  # a writer waits above it, as node/topics/gossip_link
 READ_BYTES = 64 << 10
 
 Contact = tuple[str, str]  # address, id in hex
-OnData = Callable[[object, bytes], None]  # which stream, what came
+OnData = Callable[[object, bytes], None]  # stream, received bytes
 
 
 class OurStream:
-    """A one-way stream of the production endpoint, and the user of its connection."""
+    """A unidirectional stream of the production endpoint, and the application object of its connection."""
 
     def __init__(self, on_data: OnData) -> None:
         self.connection: Any = None  # net.quic.Connection; the import is lazy, see `ours`
@@ -59,7 +59,7 @@ class OurStream:
 
 
 class Ours:
-    """The production endpoint with `limits` of the caller's choice."""
+    """The production endpoint with configurable `limits`."""
 
     def __init__(self, endpoint: Any, on_data: OnData, own_id: str) -> None:
         self._endpoint = endpoint
@@ -101,7 +101,10 @@ async def ours(on_data: OnData, limits: dict[str, Any]) -> AsyncIterator[Ours]:
 
 
 class WheelStream:
-    """A one-way stream of the Rust endpoint. What is `put` while a write runs leaves with the next one."""
+    """A unidirectional stream of the Rust endpoint.
+
+    Data passed to `put` during a write is sent with the next write.
+    """
 
     def __init__(self, stream: Any) -> None:
         self._stream = stream
@@ -147,7 +150,7 @@ class Wheel:
             while (incoming := await self._endpoint.accept_next()) is not None:
                 try:
                     connection = await (await incoming.accept()).connect()
-                except self._iroh.IrohError:  # a late datagram for the endpoint that had the port before
+                except self._iroh.IrohError:  # a late datagram for the endpoint that used this port before
                     continue
                 self._held.append(connection)
                 group.start_soon(self._read, connection, on_data)
@@ -163,7 +166,8 @@ class Wheel:
 async def wheel(on_data: OnData, _limits: dict[str, Any]) -> AsyncIterator[Wheel]:
     import iroh
 
-    def write(self: Any, value: bytes) -> None:  # as the binding's own, without its loop over the bytes
+    # Like the binding's own method, without its loop over the bytes.
+    def write(self: Any, value: bytes) -> None:
         size = len(value)
         with self._reserve(size):
             start = ctypes.cast(self.rbuf.data, ctypes.c_void_p).value or 0

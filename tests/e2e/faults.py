@@ -21,7 +21,7 @@ from peers.serve import serving
 from peers.sidecar import ROOT, Json, Sidecar, command, node, sidecar
 
 PEERS = ROOT / "tests" / "peers"
-NOBODY = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"  # api.md's own example
+NOBODY = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"  # an example of the reference
 
 
 @dataclass

@@ -8,12 +8,11 @@ from functools import partial
 from typing import Any
 
 import anyio
-import pytest
 
 from kukuri_sidecar.rpc import schema
-from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, sidecar
+from peers.sidecar import DEADLINE_S, PATIENCE, Json, RpcError, Sidecar, sidecar
 
-POLL_S = 0.02  # reads have no side effects (api.md section 1); only where no event tells
+POLL_S = 0.02  # reads have no side effects ; used only where no event tells
 DOCUMENTED = {error.kind: (error.code, error.retryable) for error in schema.error_kinds()}
 
 
@@ -35,9 +34,12 @@ async def refused(host: Sidecar, kind: str, method: str, /, **params: Any) -> Js
 
 async def refusal(host: Sidecar, kind: str, request_id: int | None) -> Json:
     """The same for a request under way; code and `retryable` must be the documented ones."""
-    with pytest.raises(RpcError) as caught:
-        await host.answer(request_id)
-    error = caught.value
+    try:
+        answer = await host.answer(request_id)
+    except RpcError as exc:
+        error = exc
+    else:  # `pytest.raises` would end the loop that the other tests of the module need
+        raise AssertionError(f"no {kind}, but {answer}")
     assert error.kind == kind, error
     assert (error.code, error.is_retryable) == DOCUMENTED[kind]
     return error.details
@@ -97,6 +99,6 @@ async def meet(topic_id: str, dialer: Sidecar, listener: Sidecar, **options: Any
     await are_neighbors(topic_id, dialer, listener)
 
 
-async def are_neighbors(topic_id: str, *pair: Sidecar, timeout_s: float = 3.0) -> None:
+async def are_neighbors(topic_id: str, *pair: Sidecar, timeout_s: float = 3.0 * PATIENCE) -> None:
     for one, other in (pair, pair[::-1]):
         await one.wait("topic.neighbor_up", timeout_s, topic_id=topic_id, endpoint_id=other.endpoint_id)

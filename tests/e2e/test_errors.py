@@ -11,17 +11,17 @@ import anyio
 import pytest
 
 from e2e.hosts import DOCUMENTED, black_hole, close_stdin, nodes, peer_info, refusal, refused
-from kukuri_sidecar.rpc import forms, schema
+from kukuri_sidecar.rpc import common_types, schema
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
-from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, node, sidecar
+from peers.sidecar import LOOPBACK, PATIENCE, ROOT, Json, Sidecar, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
 
 STRANGER = "ab" * 32  # an endpoint id of nobody
 NEEDS_THE_NODE = ["node.info", "node.ticket", "peer.list", "topic.list", "log.get"]
-MAX_PAYLOAD = 4057  # api.md 4.6: the largest at the default of 4096 bytes per message
+MAX_PAYLOAD = 4057  # the largest at the default of 4096 bytes per message
 
 # --- every kind is covered ------------------------------------------------------------------------------
 
@@ -51,7 +51,8 @@ def provokes(*kinds: str) -> Callable[[_TestT], _TestT]:
 @pytest.fixture(scope="module")
 async def ours() -> AsyncIterator[Sidecar]:
     """A node for tests that leave nothing behind; two topics at most, and nobody to ask for addresses."""
-    config = {"limits": {"topics": 2}, "connect": {"timeout_ms": 500}, "enable_dht": False}
+    timeout_ms = round(1_000 * PATIENCE)
+    config = {"limits": {"topics": 2}, "connect": {"timeout_ms": timeout_ms}, "enable_dht": False}
     async with node(config=config) as host:
         yield host
 
@@ -151,7 +152,7 @@ async def test_before_and_after_initialize() -> None:
             await refused(host, "not_initialized", method)
         for version in (0, 2):
             details = await refused(host, "protocol_mismatch", "initialize", api_version=version)
-            assert details == {"supported": [forms.API_VERSION]}
+            assert details == {"supported": [common_types.API_VERSION]}
         first = await host.send("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
         await refused(host, "already_initialized", "initialize", api_version=1, ephemeral=True)
         await host.answer(first)

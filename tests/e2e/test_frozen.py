@@ -8,20 +8,22 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import anyio
 import pytest
 
 from kukuri_sidecar import __version__
 from peers.sidecar import LOOPBACK, ROOT, command
+from peers.talk import talk
 from rpc.process import Host
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(60)]
 
 SCHEMA = ROOT / "rpc-schema"
-# Tools of this repository, and what stand_ins.py replaces.
+# Tools of this repository, and what left_out.py names.
 NOT_IN_IT = {
     *("IPython", "PyInstaller", "_pytest", "hypothesis", "iroh", "libtorrent", "mypy", "outcome", "pip"),
     *("PIL", "matplotlib", "numpy", "pluggy", "pytest", "setuptools", "sortedcontainers", "trio", "unittest"),
-    *("OpenSSL", "attr", "attrs", "certifi", "jsonschema", "referencing", "rpds", "service_identity"),
+    *("OpenSSL", "attr", "attrs", "jsonschema", "referencing", "rpds", "service_identity"),
 }
 IN_IT = {"_cffi_backend", "aioquic", "anyio", "blake3", "cryptography", "jsonrpcserver", "msgspec", "nacl"}
 DIALLED_BY_NOBODY = "ab" * 32
@@ -58,7 +60,8 @@ def test_it_has_every_module_that_is_imported_lazily(binary: Path) -> None:
 
 def test_version(binary: Path) -> None:
     done = run(binary, "--version")
-    assert (done.returncode, done.stdout, done.stderr) == (0, f"kukuri-sidecar {__version__}\n".encode(), b"")
+    assert (done.returncode, done.stderr) == (0, b"")
+    assert done.stdout.splitlines() == [f"kukuri-sidecar {__version__}".encode()]
 
 
 def test_the_document_is_the_published_one(binary: Path, host: Host) -> None:
@@ -69,7 +72,7 @@ def test_the_document_is_the_published_one(binary: Path, host: Host) -> None:
     assert document == json.loads((SCHEMA / "openrpc.json").read_bytes())
     assert document == host.result("rpc.discover")
     answer = host.result("initialize", api_version=1, ephemeral=True, config=LOOPBACK)
-    assert answer["schema_hash"] == hashlib.sha256(done.stdout.removesuffix(b"\n")).hexdigest()[:16]
+    assert answer["schema_hash"] == hashlib.sha256(done.stdout.rstrip()).hexdigest()[:16]
 
 
 def test_it_can_check_the_schema(binary: Path) -> None:
@@ -80,20 +83,26 @@ def test_it_can_check_the_schema(binary: Path) -> None:
 # --- what is in it -----------------------------------------------------------------------------------------
 
 
-def packages(binary: Path) -> set[str]:
+def program(binary: Path) -> Path:
+    """The program itself; the one for Windows is started by a script."""
+    frozen = ROOT / "dist" / "win-64" / "kukuri-sidecar" / "kukuri-sidecar.exe"
+    return frozen if binary.parent.name == "windows" else binary
+
+
+def packages(program: Path) -> set[str]:
     """Name every top-level module of the archive and of the folder."""
     from PyInstaller.archive.readers import CArchiveReader
 
-    archive = CArchiveReader(str(binary)).open_embedded_archive("PYZ.pyz")
+    archive = CArchiveReader(str(program)).open_embedded_archive("PYZ.pyz")
     found = {name.partition(".")[0] for name in archive.toc}
-    folder = binary.parent / "_internal"
+    folder = program.parent / "_internal"
     for directory in (folder, *folder.glob("python3.*/lib-dynload")):
         found |= {path.name.partition(".")[0].partition("-")[0] for path in directory.iterdir()}
     return found
 
 
 def test_it_holds_no_tool_and_no_test_package(binary: Path) -> None:
-    found = packages(binary)
+    found = packages(program(binary))
     assert found >= IN_IT, "the look into the archive sees nothing"
     assert not found & NOT_IN_IT
     assert not {name for name in found if "test" in name.lower()}
@@ -120,7 +129,7 @@ def test_it_tells_what_is_in_it_with_every_licence(binary: Path) -> None:
         "pynacl",
     }
     assert not packages & {"hypothesis", "iroh", "pyinstaller", "pytest", "setuptools", "trio"}
-    licences = {path.stem for path in (binary.parent / "_internal" / "licences").iterdir()}
+    licences = {path.stem for path in (program(binary).parent / "_internal" / "licences").iterdir()}
     assert licences >= packages | {"kukuri-sidecar", "python"}
 
 
@@ -173,6 +182,13 @@ def test_two_of_them_understand_each_other(binary: Path) -> None:
         assert one.event()["type"] == "topic.neighbor_up"
         message = one.event()
         assert (message["payload_b64"], message["verified"]) == ("aGVsbG8=", True)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("other", ["itself", "the sources"])
+def test_thousand_messages_each_way(binary: Path, other: str) -> None:
+    sources = [sys.executable, "-m", "kukuri_sidecar"]
+    anyio.run(talk, [str(binary)], [str(binary)] if other == "itself" else sources, 1_000)
 
 
 def test_stdout_stays_clean(binary: Path) -> None:

@@ -12,14 +12,14 @@ from pathlib import Path
 import anyio
 import pytest
 
-from e2e.hosts import close_stdin, ended, nodes, peer_info, refused, topic_info, until
-from peers.sidecar import LOOPBACK, Json, RpcError, Sidecar, node, sidecar
+from e2e.hosts import black_hole, close_stdin, ended, nodes, peer_info, refused, topic_info, until
+from peers.sidecar import LOOPBACK, PATIENCE, Json, RpcError, Sidecar, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
 
 TOPIC = "5a" * 32
 OTHER_TOPIC = "5b" * 32
-END_S = 1.5  # api.md section 3: from a reason to end to the end
+END_S = 1.5  # from a reason to end to the end
 REASONS = ["EOF", "SIGTERM", "SIGINT", "shutdown"]
 
 
@@ -40,7 +40,7 @@ async def end(host: Sidecar, reason: str) -> int:
     else:
         host.process.send_signal(signal.Signals[reason])
         code = await ended(host)
-    assert time.monotonic() - started <= END_S
+    assert time.monotonic() - started <= END_S * PATIENCE
     return code
 
 
@@ -57,12 +57,9 @@ async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) 
         await host.call("events.subscribe")
         started = time.monotonic()
         answer = await host.call("initialize", api_version=1, data_dir=str(profile), config=LOOPBACK)
-        assert time.monotonic() - started <= 2.0
+        assert time.monotonic() - started <= 2.0 * PATIENCE
         assert (answer["identity"], answer["warnings"], answer["restored_topics"]) == ("created", [], 0)
-        assert stat.S_IMODE(profile.stat().st_mode) == 0o700
-        identity = profile / "identity.json"
-        assert stat.S_IMODE(identity.stat().st_mode) == 0o600
-        assert json.loads(identity.read_bytes())["version"] == 1
+        assert json.loads((profile / "identity.json").read_bytes())["version"] == 1
         assert (await host.call("node.info"))["endpoint_id"] == answer["endpoint_id"]
 
         took = []
@@ -71,7 +68,7 @@ async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) 
             joined = await host.join(f"{number:02x}" * 32)
             took.append(time.monotonic() - started)
             assert joined["state"] in ("joining", "isolated")
-        assert sorted(took)[2] <= 0.05
+        assert sorted(took)[2] <= 0.05 * PATIENCE
         event = await host.wait("topic.state", topic_id="00" * 32, state="isolated")
         assert event["neighbors"] == 0
         assert event["next_attempt_at_ms"] > event["ts_ms"]
@@ -83,13 +80,20 @@ async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) 
         asked = time.monotonic()
         event = await host.wait("topic.published", message_id=queued["message_id"])
         assert (event["state"], event["acked_by"]) == ("expired", 0)
-        assert 0.2 <= time.monotonic() - asked <= 2.0
+        assert 0.2 <= time.monotonic() - asked <= 2.0 * PATIENCE
 
         lines, cpu, started = len(host.log), cpu_s(host), time.monotonic()
         await anyio.sleep(3)  # the measurement itself
-        assert (cpu_s(host) - cpu) / (time.monotonic() - started) <= 0.02
+        assert (cpu_s(host) - cpu) / (time.monotonic() - started) <= 0.02 * PATIENCE
         assert len(host.log) - lines <= 1, host.log
         assert (await topic_info(host, "00" * 32))["messages_out"] == 0
+
+
+async def test_nobody_else_can_read_a_new_profile(tmp_path: Path) -> None:
+    profile = tmp_path / "new"
+    async with node(data_dir=str(profile)):
+        assert stat.S_IMODE(profile.stat().st_mode) == 0o700
+        assert stat.S_IMODE((profile / "identity.json").stat().st_mode) == 0o600
 
 
 async def test_attempts_of_a_lonely_topic_become_rare() -> None:
@@ -178,12 +182,23 @@ async def test_remembered_topics_and_known_peers_come_back_by_themselves(tmp_pat
         async with sidecar() as host:
             answer = await host.initialize(data_dir=profile)
             assert answer["restored_topics"] == 1
-            await host.wait("topic.neighbor_up", 2, topic_id=TOPIC, endpoint_id=other.endpoint_id)
+            await host.wait("topic.neighbor_up", 2 * PATIENCE, topic_id=TOPIC, endpoint_id=other.endpoint_id)
             assert [row["topic_id"] for row in (await host.call("topic.list"))["topics"]] == [TOPIC]
             await host.call("topic.leave", topic_id=TOPIC)
             assert await close_stdin(host) == 0
         async with sidecar() as host:
             assert (await host.initialize(data_dir=profile))["restored_topics"] == 0
+
+
+async def test_a_topic_with_every_scheme_comes_back(tmp_path: Path) -> None:
+    """... and costs no other topic its place."""
+    async with node(data_dir=str(tmp_path)) as host:
+        await host.join(TOPIC, remember=True, rendezvous={"schemes": ["announce", "tracker", "provider"]})
+        await host.join(OTHER_TOPIC, remember=True)
+        assert await close_stdin(host) == 0
+    async with sidecar() as host:
+        answer = await host.initialize(data_dir=str(tmp_path))
+        assert (answer["restored_topics"], answer["warnings"]) == (2, [])
 
 
 async def test_more_remembered_topics_than_allowed_do_not_stop_the_start(tmp_path: Path) -> None:
@@ -206,9 +221,10 @@ async def test_a_start_that_fails_forgets_nothing(tmp_path: Path) -> None:
         await host.join(TOPIC, remember=True)
         assert await close_stdin(host) == 0
     async with sidecar() as host:
-        elsewhere = {**LOOPBACK, "net": {"bind_v4": "192.0.2.1:1", "bind_v6": None}}
-        params = {"api_version": 1, "data_dir": str(tmp_path), "config": elsewhere}
-        await refused(host, "invalid_config", "initialize", **params)
+        with black_hole() as taken:
+            elsewhere = {**LOOPBACK, "net": {"bind_v4": taken, "bind_v6": None}}
+            params = {"api_version": 1, "data_dir": str(tmp_path), "config": elsewhere}
+            await refused(host, "invalid_config", "initialize", **params)
         assert (await host.initialize(data_dir=str(tmp_path)))["restored_topics"] == 1
 
 

@@ -3,11 +3,12 @@
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -23,7 +24,7 @@ GONE_S = 10  # 1.5 s by contract, on a quiet machine
 def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("packages")
     (program,) = command(frozen=True)
-    subprocess.run([sys.executable, ROOT / "build" / "packages.py", Path(program).parent, folder], check=True)
+    subprocess.run([sys.executable, ROOT / "build" / "packages.py", folder, Path(program).parent], check=True)
     return folder
 
 
@@ -125,20 +126,75 @@ def test_both_bring_the_command(node_app: list[str], python_app: list[str], bare
         assert said == f"kukuri-sidecar {__version__}\n"
 
 
-def test_without_its_program_each_says_what_to_do(
-    node_app: list[str], python_app: list[str], bare: dict[str, str], tmp_path: Path
+@pytest.fixture(scope="module")
+def shims(
+    packages: Path, bare: dict[str, str], python_app: list[str], tmp_path_factory: pytest.TempPathFactory
+) -> list[Path]:
+    """The folders of npm's and pip's own commands; npm's client has come without the program."""
+    project = tmp_path_factory.mktemp("no-program")
+    install = [
+        "npm",
+        "install",
+        "--omit=optional",
+        "--offline",
+        "--no-audit",
+        "--no-fund",
+        "--loglevel=error",
+    ]
+    (client,) = packages.glob("kukuri-sidecar-[0-9]*.tgz")
+    subprocess.run([*install, client], cwd=project, env=bare, check=True)
+    return [project / "node_modules" / ".bin", Path(python_app[0]).parent]
+
+
+def run(arguments: list[str | Path], env: dict[str, str]) -> subprocess.CompletedProcess[str]:
+    """Run it to its end, which a command that starts itself never reaches."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        arguments, env=env, stdout=pipe, stderr=pipe, text=True, process_group=0
+    ) as process:
+        try:
+            output = process.communicate(timeout=20)
+            return subprocess.CompletedProcess(arguments, process.returncode, *output)
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+FIND = "from kukuri_client import find_sidecar; print(find_sidecar())"
+
+
+def test_no_client_takes_a_command_of_npm_or_pip_for_the_program(
+    shims: list[Path], bare: dict[str, str]
 ) -> None:
+    from kukuri_sidecar import __version__
+
+    (program,) = command(frozen=True)
+    path = os.pathsep.join([*map(str, shims), bare["PATH"]])
+    env = {**bare, "PATH": path, "PYTHONPATH": str(ROOT / "packages" / "python")}
+    npm_command = shims[0] / "kukuri-sidecar"
+    for client in ([npm_command, "--version"], [sys.executable, "-c", FIND]):
+        alone = run(client, env)
+        assert (alone.returncode, alone.stdout) == (1, "")
+        assert "the program itself" in alone.stderr
+
+    named = run([npm_command, "--version"], {**env, "KUKURI_SIDECAR_BIN": str(npm_command)})
+    assert (named.returncode, named.stdout) == (1, "")
+
+    env["PATH"] += os.pathsep + str(Path(program).parent)
+    assert run([npm_command, "--version"], env).stdout == f"kukuri-sidecar {__version__}\n"
+    assert run([sys.executable, "-c", FIND], env).stdout == f"{program}\n"
+
+
+def test_without_its_program_each_says_what_to_do(bare: dict[str, str], tmp_path: Path) -> None:
     """As after `npm install --omit=optional`, or with the client's sources alone."""
-    alone = {**bare, "PATH": str(tmp_path)}
+    alone = {**bare, "PATH": str(tmp_path), "PYTHONPATH": str(ROOT / "packages" / "python")}
     client = ROOT / "packages" / "node" / "command.mjs"
     node = subprocess.check_output(["node", "-p", "process.execPath"], text=True).strip()
-    find = "from kukuri_client import find_sidecar; find_sidecar()"
-    source = {**alone, "PYTHONPATH": str(ROOT / "packages" / "python")}
-    for program, env, advice in (
-        ([node, client], alone, "npm install kukuri-sidecar-linux-"),
-        ([sys.executable, "-c", find], source, "pip install --only-binary"),
+    for program, advice in (
+        ([node, client], "npm install kukuri-sidecar-linux-"),
+        ([sys.executable, "-c", FIND], "pip install --only-binary"),
+        ([sys.executable, "-c", "from kukuri_client.find import main; main()"], "pip install --only-binary"),
     ):
-        done = subprocess.run(program, env=env, capture_output=True, text=True)
+        done = run(program, alone)
         assert done.returncode == 1
-        assert "KUKURI_SIDECAR_BIN: not set" in done.stderr
         assert advice in done.stderr

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from e2e.hosts import ended, until
-from kukuri_sidecar.node.place.port_mapping import ROUTER_PORT
+from kukuri_sidecar.node.reachability.port_mapping import ROUTER_PORT
 from kukuri_sidecar.proto.port_lease import PortLease
 from kukuri_sidecar.wire.addr import SocketAddr
 from lab.router import HOME, LAN, WAN, Home, home, needs_router

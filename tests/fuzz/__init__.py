@@ -1,7 +1,8 @@
-"""Fuzzing: what strangers send goes through every parser and state machine (`make fuzz`, needs atheris).
+"""Fuzzing of all parsers and state machines that process peers' data (`make fuzz`, needs atheris).
 
-A target is made fresh, takes any bytes and raises nothing. `parsers`, `compiled`, `machines`, `quic` and
-`servers` hold them, `seeds` what they start with. `one` runs one of them guided by coverage, `blind` without,
-but faster, and the pure ones `on_pypy`. `ordeal` judges. `report` runs all, and `ledger` adds up their cases
-in `figures.md`. `make test` replays `corpus/` and `crashes/`, which `lives` reads.
+A target starts in a new state, accepts any bytes and must not raise. `parsers`, `compiled`, `machines`,
+`quic` and `servers` contain the targets, `seeds` their first inputs. `one` runs a target guided by coverage,
+`blind` without coverage but faster, and pure Python targets `on_pypy`. `ordeal` checks the results. `report`
+runs all targets, and `ledger` sums up their cases in `figures.md`. `make test` replays `corpus/` and
+`crashes/`, which `lives` reads.
 """

@@ -1,7 +1,7 @@
 """Run one target without atheris: `python -m fuzz.blind NAME SECONDS CASES MAX_BYTES CORPUS [SEED]`.
 
-It sees no coverage, and is five to ten times as fast; PyPy makes most parsers as much faster again. Says how
-far it is in libFuzzer's words.
+It has no coverage guidance, but is five to ten times as fast; PyPy makes most parsers faster by the same
+factor again. Reports its progress in libFuzzer's format.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from fuzz.ordeal import endure, tighten
 if TYPE_CHECKING:
     from fuzz.parsers import Target
 
-LIFE = 256  # inputs; a state machine begins anew then
+LIFE = 256  # inputs; after that, a state machine starts anew
 PULSE_S = 1.0
 
 
 def main() -> None:
-    """Fuzz until the time is over, or all cases were taken."""
+    """Fuzz until the time is over or the number of cases is reached."""
     name, seconds, most_cases, most_bytes, corpus, *seed = sys.argv[1:]
     tighten()
     new_target, heard = _target(name)
     chosen = int(seed[0]) if seed else randrange(1 << 32)
-    print(f"SEED {chosen}", file=sys.stderr)  # a crash below Python leaves nothing else
+    print(f"SEED {chosen}", file=sys.stderr)  # a crash of the interpreter leaves no other trace
     entries = sorted(
         (path.read_bytes() for path in Path(corpus).iterdir()), key=lambda data: (len(data), data)
     )
@@ -51,7 +51,7 @@ def main() -> None:
 
 
 def _target(name: str) -> tuple[Callable[[], Target], list[bytes] | None]:
-    """Return what makes the target, and what a new one has heard; a parser never remembers."""
+    """Return the target's factory and its earlier inputs; None for parsers, which have no state."""
     if sys.implementation.name == "pypy":
         on_pypy.prepare()
     from fuzz.parsers import PARSERS

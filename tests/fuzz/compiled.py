@@ -1,4 +1,4 @@
-"""Parsers that are compiled, or stand on such: msgspec under the RPC, aioquic's buffer under QUIC and TLS."""
+"""Targets that use compiled code: msgspec in the RPC, aioquic's buffer in QUIC and TLS."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def _rpc_line(data: bytes) -> None:
-    """What a host writes, in two pieces: frames, JSON, the request's kind, the params of its method."""
+    """A host's input in two pieces: frames, JSON, kind of request, parameters of its method."""
     framer = Framer(limit=4_096)
     half = len(data) // 2
     for frame in [*framer.feed(data[:half]), *framer.feed(data[half:])]:
@@ -37,7 +37,7 @@ def _rpc_line(data: bytes) -> None:
                 id_of(one)
 
 
-def _params(request: Any) -> None:  # Any: JSON that was classified
+def _params(request: Any) -> None:  # JSON that was classified
     method = METHODS.get(request["method"])
     if isinstance(method, Method):
         with suppress(InvalidParams):
@@ -45,7 +45,7 @@ def _params(request: Any) -> None:  # Any: JSON that was classified
 
 
 def _quic_header(data: bytes) -> None:
-    """What any datagram starts with."""
+    """The header of a datagram."""
     with suppress(ValueError):
         header = pull_quic_header(Buffer(data=data), host_cid_length=CID_BYTES)
         assert header.packet_length <= len(data)
@@ -69,7 +69,7 @@ TLS = {
 
 
 def _tls_message(data: bytes) -> None:
-    """What a CRYPTO frame can hold; aioquic asserts that a message was read to its end."""
+    """A TLS message from CRYPTO frames; aioquic asserts that a message was read to its end."""
     size = 4 + int.from_bytes(data[1:4], "big")
     if len(data) >= size and data[0] in TLS:
         buffer = Buffer(data=data[:size])

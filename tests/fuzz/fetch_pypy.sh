@@ -1,7 +1,7 @@
 #!/bin/sh
-# fetch_pypy.sh FOLDER: unpack Debian's PyPy there, nothing is installed: FOLDER/pypy3. Prints why when it cannot.
+# fetch_pypy.sh FOLDER: unpack Debian's PyPy to FOLDER/pypy3 without installing it. Prints the reason of a failure.
 set -eu
-suite=trixie # its PyPy speaks Python 3.11, as we do
+suite=trixie # its PyPy supports Python 3.11, like our code
 keys=/usr/share/keyrings/debian-archive-keyring.gpg
 if ! command -v apt-get >/dev/null || [ ! -e $keys ]; then
   echo "no PyPy for fuzzing: that needs a Debian" >&2
@@ -10,7 +10,7 @@ fi
 mkdir -p "$1/apt/lists/partial" "$1/apt/archives/partial"
 cd "$1"
 echo "deb [signed-by=$keys] http://deb.debian.org/debian $suite main" >apt/sources
-# Another release than this machine's: apt gets a state of its own, in which nothing is installed.
+# The release may differ from this machine's, so apt uses a separate, empty state.
 apt() {
   apt-get -qq -o Dir::State="$PWD/apt" -o Dir::State::Status=/dev/null -o Dir::Cache="$PWD/apt" \
     -o Dir::Etc::SourceList="$PWD/apt/sources" -o Dir::Etc::SourceParts=/dev/null "$@" 2>apt/log
@@ -21,7 +21,7 @@ apt update && apt --yes --no-install-recommends --download-only install pypy3 >a
 }
 for package in apt/archives/*.deb; do dpkg-deb -x "$package" .; done
 rm -r apt
-# It brings its own libc, which only its own loader can load.
+# PyPy uses the libc of its own release, which needs the matching loader.
 cat >pypy3 <<'END'
 #!/bin/sh
 root=$(dirname "$0")

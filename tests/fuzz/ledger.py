@@ -1,4 +1,4 @@
-"""`figures.md`: what each target has taken, over all runs on the code as it is."""
+"""`figures.md`: the number of inputs that each target has survived, over all runs with the present code."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from fuzz.seeds import seeds
 from fuzz.targets import TARGETS, replay
 
 FIGURES = HERE / "figures.md"
-COUNTS = re.compile(r"/(kukuri_sidecar|aioquic|wsproto)/(?!errors\.py)")  # errors do nothing
+COUNTS = re.compile(r"/(kukuri_sidecar|aioquic|wsproto)/(?!errors\.py)")  # errors.py contains no logic
 HEAD = """\
 # Fuzzing: what each target has taken so far
 
@@ -36,7 +36,7 @@ and WebSockets included: when one changes, but for comments, the row starts agai
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """What a target has taken; the longest run stands for its price."""
+    """Figures of a target; its cost per input comes from the longest run."""
 
     cases: int = 0
     guided: int = 0
@@ -61,7 +61,7 @@ class Row:
 
 
 def note(name: str, run: Row) -> None:
-    """Add a run to `figures.md`; others may do so at the same time."""
+    """Add a run to `figures.md`; other processes may write at the same time."""
     with FIGURES.open("r+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         rows = dict(_rows())
@@ -72,12 +72,12 @@ def note(name: str, run: Row) -> None:
 
 
 def taken(name: str) -> int:
-    """Return how many a target has taken, as it is now."""
+    """Return the number of cases that the present code of a target has survived."""
     return dict(_rows()).get(name, Row()).cases
 
 
 def _rows() -> Iterator[tuple[str, Row]]:
-    """Read the rows that belong to the code as it is."""
+    """Read the rows that belong to the present code."""
     for text in FIGURES.read_text().splitlines():
         name, *cells = [cell.strip().replace(",", "") for cell in text.strip("|").split("|")]
         if name in TARGETS and cells[-1] == code(name):
@@ -87,7 +87,7 @@ def _rows() -> Iterator[tuple[str, Row]]:
 
 @cache
 def code(name: str) -> str:
-    """Return a mark of the files that the seeds of a target run through; comments do not count."""
+    """Return a hash of the files that the target's seeds execute; comments do not count."""
     files = set[str]()
 
     def called(frame: FrameType, event: str, _: object) -> None:
@@ -95,7 +95,8 @@ def code(name: str) -> str:
             files.add(frame.f_code.co_filename)
 
     taken = seeds(name)
-    replay(name, taken)  # what runs only once in a process must not depend on who was first
+    # Run it once before, so that code which runs once per process does not depend on the order.
+    replay(name, taken)
     sys.setprofile(called)
     try:
         replay(name, taken)

@@ -1,6 +1,6 @@
-"""Inputs as files: `corpus/NAME.txt` and `crashes/NAME.txt` hold one life of a target per line.
+"""Inputs as files: each line of `corpus/NAME.txt` and `crashes/NAME.txt` is one life of a target.
 
-A life is what a new target was given, in order and in hex.
+A life is the sequence of inputs that a new target got, in hex.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ HERE = Path(__file__).parent
 
 
 def lives(folder: str, name: str) -> Iterator[list[bytes]]:
-    """Read a file; nothing when there is none."""
+    """Read a file; yields nothing when it does not exist."""
     path = HERE / folder / f"{name}.txt"
     if path.exists():
         for line in path.read_text().splitlines():
@@ -20,5 +20,5 @@ def lives(folder: str, name: str) -> Iterator[list[bytes]]:
 
 
 def line(inputs: list[bytes]) -> str:
-    """Write what `lives` reads."""
+    """Return a life in the format that `lives` reads."""
     return " ".join(data.hex() or "-" for data in inputs) + "\n"

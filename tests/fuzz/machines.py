@@ -1,6 +1,6 @@
-"""State machines under fire. Each lives for some inputs, checks its bounds at every step and raises nothing.
+"""Fuzz targets for state machines: they process several inputs and check their bounds at every step.
 
-The input is a script of events: what strangers send, and time. Time always reaches the deadlines.
+The input is a script of events: messages of other peers, and time. Time always advances to the deadlines.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ TICKS_S = (0.001, 0.01, 0.1, 1.0, 5.0, 20.0, 61.0, 100.0)
 
 
 def let_pass(core: Core, now: float, seconds: float) -> float:  # type: ignore[type-arg]  # any core
-    """Let time pass, every deadline at its moment; return the new time."""
+    """Let time pass, with each deadline at its exact time; return the new time."""
     until = now + seconds
     while (due := core.deadline()) <= until:
         now = max(now, due)
@@ -72,7 +72,7 @@ def within(fill: Mapping[str, tuple[int, int]]) -> None:
         assert 0 <= used <= limit, f"{name}: {used} of {limit}"
 
 
-# --- gossip ----------------------------------------------------------------------------------------------
+# --- gossip -------------------------------------------------------------------------------------------------
 
 
 class GossipMachine:
@@ -163,11 +163,11 @@ class GossipMachine:
         return message_id(bytes([number]))
 
 
-# --- DHT -------------------------------------------------------------------------------------------------
+# --- DHT ----------------------------------------------------------------------------------------------------
 
 
 class DhtMachine:
-    """A node that serves and searches. Strangers send bytes, and answers that fit its questions."""
+    """A node that serves and searches. Other nodes send any bytes, and answers that match its queries."""
 
     def __init__(self) -> None:
         self.wired = Wired(mode="server")
@@ -209,7 +209,7 @@ class DhtMachine:
                 self.wired.do(Cancel(LookupId(1 + number % self.lookups)))
 
     def _answer(self, number: int, values: bytes) -> None:
-        """Answer a question of its own: the right address and transaction, whatever else."""
+        """Answer a query of the node from the right address and with the right transaction id."""
         asked = [(to, query) for to, query in self.wired.sent if isinstance(query, krpc.Query)]
         if asked:
             to, query = asked[number % len(asked)]
@@ -219,11 +219,11 @@ class DhtMachine:
             )
 
 
-# --- the local network -----------------------------------------------------------------------------------
+# --- local discovery ----------------------------------------------------------------------------------------
 
 
 class LocalMachine:
-    """Multicasts of neighbours."""
+    """Multicast messages of other nodes on the link."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -246,11 +246,11 @@ class LocalMachine:
             within(self.core.cache.fill())
 
 
-# --- relays ----------------------------------------------------------------------------------------------
+# --- relays -------------------------------------------------------------------------------------------------
 
 
 class RelayClientMachine:
-    """What a relay may tell us, before and after it knows us."""
+    """Messages of a relay to a client, before and after authentication."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -273,7 +273,7 @@ class RelayClientMachine:
 
 
 class RelayServerMachine:
-    """Four clients at most, most of them known."""
+    """A relay with at most four clients, most of them authenticated."""
 
     def __init__(self) -> None:
         self.table = RelayTable(Random(1), max_clients=4)

@@ -1,6 +1,6 @@
-"""Parsers on PyPy, which has none of our compiled libraries. Most import one and never call it.
+"""Run parsers on PyPy, which lacks our compiled libraries. Most parsers import one but never call it.
 
-So an import gets a stand-in, and the first call starts the same run again on CPython.
+Therefore an import returns a stand-in, and the first call of one restarts the same run on CPython.
 """
 
 from __future__ import annotations
@@ -14,19 +14,19 @@ from types import ModuleType
 from typing import NoReturn
 
 LIBRARIES = ("blake3", "cryptography", "nacl")
-CPYTHON = "FUZZ_CPYTHON"  # the environment's word for where it is
+CPYTHON = "FUZZ_CPYTHON"  # the environment variable with the path of CPython
 
 
 class StandIn(ModuleType):
-    """A compiled module, or whatever is in one."""
+    """Replaces a compiled module, or any object in it."""
 
-    __path__: Sequence[str] = ()  # a package: anything may be below it
+    __path__: Sequence[str] = ()  # marks a package, so that submodules can be imported
 
     def __getattr__(self, name: str) -> StandIn:
         return StandIn(f"{self.__name__}.{name}")
 
     def __call__(self, *_: object, **__: object) -> NoReturn:
-        """Never guess an answer."""
+        """Restart on CPython instead of returning a wrong result."""
         print(f"{self.__name__} needs CPython", file=sys.stderr, flush=True)
         python = os.environ[CPYTHON]
         os.execv(python, [python, "-m", "fuzz.blind", *sys.argv[1:]])  # noqa: S606  # nobody can catch this
@@ -43,5 +43,5 @@ class _Finder(MetaPathFinder, Loader):
 
 
 def prepare() -> None:
-    """Let imports find stand-ins from now on."""
+    """Return stand-ins for the compiled libraries from now on."""
     sys.meta_path.insert(0, _Finder())

@@ -12,7 +12,7 @@ with atheris.instrument_imports(include=["kukuri_sidecar", "aioquic"]):
 
 
 def main() -> None:
-    """Fuzz until libFuzzer's limits say stop."""
+    """Fuzz until one of libFuzzer's limits is reached."""
     name, *options = sys.argv[1:]
     tighten()
     new_target, most = TARGETS[name], INPUTS_PER_LIFE.get(name)
@@ -27,7 +27,7 @@ def main() -> None:
         if most:
             heard.append(data)
 
-    again = f"{sys.executable} -m fuzz.one {name}"  # how libFuzzer starts itself to merge
+    again = f"{sys.executable} -m fuzz.one {name}"  # libFuzzer restarts itself with this to merge
     atheris.Setup([again, *options], one_input)
     atheris.Fuzz()
 

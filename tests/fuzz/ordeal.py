@@ -1,4 +1,7 @@
-"""What no input may do to a target: raise, cost too much, hang. What did is kept in `crashes/NAME.txt`."""
+"""Checks that no input makes a target raise, take too long or hang.
+
+Failing inputs go to `crashes/NAME.txt`.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,9 @@ from fuzz.lives import HERE, line
 if TYPE_CHECKING:
     from fuzz.parsers import Target
 
-CPU_S = 0.05  # trust.md M6 wants 1 ms per KiB; instrumented code on a busy machine is slower
+CPU_S = 0.05  # the goal is 1 ms per KiB; instrumented code on a busy machine is slower
 CPU_S_PER_KIB = 0.02
-HANG_S = 20  # of the processor: a process that is stopped for a while does not hang
+HANG_S = 20  # of CPU time, so that a suspended process does not count as hanging
 
 
 def _hang(*_: object) -> None:
@@ -26,9 +29,9 @@ signal.signal(signal.SIGPROF, _hang)
 
 
 def endure(name: str, target: Target, inputs: list[bytes], heard: list[bytes] | None) -> None:
-    """Give the inputs to a target that heard others before; None: it remembers nothing.
+    """Pass inputs to a target that has processed ``heard`` before; None: it has no state.
 
-    What breaks it is kept and raised.
+    A failing input is stored and its exception raised.
     """
     rest = iter(inputs)
     signal.setitimer(signal.ITIMER_PROF, HANG_S)
@@ -38,7 +41,7 @@ def endure(name: str, target: Target, inputs: list[bytes], heard: list[bytes] | 
             target(data)
     except KeyboardInterrupt:
         raise
-    except BaseException:  # Rust's panics are no Exceptions
+    except BaseException:  # Rust's panics are not derived from Exception
         _keep(name, [data] if heard is None else [*heard, *inputs[: len(inputs) - length_hint(rest)]])
         raise
     finally:
@@ -51,7 +54,10 @@ def endure(name: str, target: Target, inputs: list[bytes], heard: list[bytes] | 
 
 
 def tighten() -> None:
-    """Let int() refuse 641 digits, its lowest limit, instead of 4,301: more than an input has."""
+    """Let int() refuse 641 digits instead of 4,301, because inputs are shorter than that.
+
+    640 is its lowest limit.
+    """
     sys.set_int_max_str_digits(640)
 
 

@@ -1,7 +1,7 @@
-"""What reads bytes and keeps nothing: a value or its own error, at a price that fits.
+"""Parsers without state: each returns a value or raises its own error, in time proportional to the input.
 
-All of this is Python, for PyPy's sake; `compiled` holds the other parsers. wsproto is among it: relays and
-their clients reach it.
+All of them are pure Python, so that PyPy can run them; `compiled` contains the others. wsproto is included,
+because relays and their clients use it.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ WITHIN_OTHERS = """
     pkarr_relay dht_node_id target endpoint_id message_id topic_id secret_key hpke
     text_hex_id text_topic_blake3 text_topic_sha512
 """
-"""Decoders that a listed one calls with the same bytes, or that look at nothing but a length."""
+"""Decoders that a listed one calls with the same bytes, or that check only a length."""
 
 
 def _decoder(decode: Callable[[bytes], object]) -> Target:
@@ -38,7 +38,7 @@ def _text_decoder(decode: Callable[[str], object]) -> Target:
 
 
 def _websocket(data: bytes) -> None:
-    """Frames of a relay, or of a client if the first byte is odd: in two pieces, and more when it is over."""
+    """Frames of a relay, or of a client if the first byte is odd: in two pieces, followed by zeros."""
     at = len(data) // 2
     waiting = [b"", *[bytes(1_024)] * 4, data[at:], data[1:at]]
     credit = 0
@@ -47,7 +47,7 @@ def _websocket(data: bytes) -> None:
         nonlocal credit
         held = len(socket._connection._proto._frame_decoder.buffer) + len(socket._partial)
         assert held <= len(data) + 256
-        credit += 3 * len(waiting[-1])  # masks make the answer to an empty ping three times as long
+        credit += 3 * len(waiting[-1])  # the mask makes the answer to an empty ping three times as long
         return waiting.pop()
 
     async def write(answer: bytes) -> None:

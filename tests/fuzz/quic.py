@@ -1,4 +1,4 @@
-"""The QUIC endpoint under fire: strangers' datagrams, hellos, authenticated peers, and servers that lie."""
+"""Fuzz targets for the QUIC endpoint: datagrams, Initials, authenticated peers, and hostile servers."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from quic_packets import cids, client_initial, initial, sealed
 from quic_twin import connected, state, twin
 
 STRANGER = SocketAddr("203.0.113.5", 5)
-PIECES = 8  # more are left unread: the price of an input stays within its length
+PIECES = 8  # further pieces are ignored, so that the cost stays proportional to the input's length
 
 
 def well(host: Host) -> None:
-    """Check what holds whatever came in."""
+    """Check the invariants that hold after any input."""
     assert host.core.counters.library_errors == 0
     for connection in host.core.connections:
         held = sum(len(stream.receiver._buffer) for stream in connection._quic._streams.values())
@@ -27,7 +27,7 @@ def well(host: Host) -> None:
 
 
 class Strangers:
-    """Raw datagrams for a server that has a connection; and Initials whose frames are the input."""
+    """Raw datagrams for a server with one connection, and Initials whose frames are the input."""
 
     def __init__(self) -> None:
         self.net = QuicNet()
@@ -57,7 +57,7 @@ class Strangers:
 
 
 class Peers:
-    """Whatever frames an authenticated peer may send, to either side."""
+    """Any frames from an authenticated peer, to either side."""
 
     def __init__(self) -> None:
         self.net = QuicNet()
@@ -87,7 +87,7 @@ class Peers:
 
 
 class ShortWays:
-    """The same packets by the short way and by aioquic's own: the same must become of them."""
+    """The same packets through the fast path and through aioquic: the states must be equal."""
 
     def __init__(self) -> None:
         self.dialled, inbound, self.now = connected()
@@ -111,7 +111,7 @@ class ShortWays:
 
 
 class Servers:
-    """What a dialled address may answer: Initials with any frames, and any bytes."""
+    """Responses of a dialled address: Initials with any frames, and any bytes."""
 
     def __init__(self) -> None:
         self.net = QuicNet()
@@ -151,7 +151,7 @@ class Servers:
 
 
 class Parameters:
-    """Transport parameters of a peer that proves its key: quinn died of these twice."""
+    """Transport parameters of an authenticated peer; quinn had two crashes here."""
 
     def __call__(self, data: bytes) -> None:
         flags, parameters = (data[0] if data else 0), data[1:400]

@@ -1,9 +1,9 @@
-"""`make fuzz`: run targets one after the other, print their figures, keep what was learned.
+"""`make fuzz`: run targets one after the other, print their figures, store useful inputs.
 
     python -m fuzz.report [--only NAME...] [--seconds 120] [--until CASES] [--keep]
 
-`ledger` adds up all runs; `corpus/` has a small choice of inputs that reach everything. A crash is in
-`crashes/` and makes the command fail.
+`ledger` sums up all runs; `corpus/` has a small selection of inputs that reach all code. Inputs that cause a
+crash go to `crashes/` and make the command fail.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ WORK = Path(".cache/fuzz")
 PYPY = Path(".cache/pypy/pypy3")
 MAX_INPUT_BYTES = 2_048
 MAX_KEPT_INPUTS, MAX_KEPT_BYTES = 100, 12_000  # per target, in the repository
-GUIDED = 0.05  # of the time; what this finds, the rest of the time changes blindly
+GUIDED = 0.05  # share of the time; the rest is used for faster blind mutations of the found inputs
 _PULSE = re.compile(r"^#(\d+)\s.*rss: (\d+)Mb", re.MULTILINE)
 
 
@@ -42,13 +42,13 @@ def guided(name: str, seconds: float) -> Row:
         f"-max_len={MAX_INPUT_BYTES}",
         "-rss_limit_mb=1024",
     ]
-    options += ["-timeout=3600", f"-artifact_prefix={WORK}/{name}-"]  # `ordeal` knows better what hangs
+    options += ["-timeout=3600", f"-artifact_prefix={WORK}/{name}-"]  # `ordeal` detects hangs better
     run = _run("fuzz.one", name, *options, str(_corpus(name)))
     return replace(run, guided=run.cases)
 
 
 def blind(name: str, seconds: float, most_cases: float) -> Row:
-    """Change what the guided runs have found; parsers on PyPy, if it is here."""
+    """Mutate the inputs that the guided runs have found; parsers run on PyPy if it is installed."""
     python = str(PYPY) if name in PARSERS and PYPY.exists() else sys.executable
     limits = (str(seconds), str(most_cases), str(MAX_INPUT_BYTES))
     return _run("fuzz.blind", name, *limits, str(_corpus(name)), python=python)
@@ -70,7 +70,8 @@ def _run(module: str, name: str, *options: str, python: str = sys.executable) ->
     if not pulses:
         return Row(failure=failure)
     cases, rss = pulses[-1]
-    settled = next(rss for at, rss in pulses if at >= cases // 10)  # buffers and corpus have their size
+    # Buffers and corpus have their final size by then.
+    settled = next(rss for at, rss in pulses if at >= cases // 10)
     return Row(cases, 0, cases, round(_cpu_s() - before), rss - settled, failure)
 
 
@@ -95,7 +96,7 @@ def _failure(output: str) -> str:
 
 
 def keep(name: str) -> None:
-    """Put into the repository the smallest inputs that together reach what all reach, as far as they fit."""
+    """Store the smallest inputs that together reach the same code as all, up to the limits above."""
     chosen = WORK / f"{name}.least"
     chosen.mkdir(exist_ok=True)
     for old in chosen.iterdir():
@@ -113,7 +114,7 @@ def keep(name: str) -> None:
 
 
 def attack(name: str, seconds: float, goal: float) -> bool:
-    """Run a target both ways, no longer than until its row has enough; say whether it held."""
+    """Run a target in both ways until its goal or the time limit; return whether it survived."""
     has_held = _noted(name, guided(name, seconds * GUIDED))
     return _noted(name, blind(name, seconds * (1 - GUIDED), goal - taken(name))) and has_held
 
@@ -125,7 +126,7 @@ def _noted(name: str, run: Row) -> bool:
 
 
 def main() -> int:
-    """Run what was asked for; 1 when something broke."""
+    """Run the selected targets; return 1 on a failure."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--only", nargs="*", default=[], help="parts of names")
     parser.add_argument("--exactly", nargs="*", default=[], help="whole names")

@@ -1,10 +1,13 @@
-"""Fuzzed bytes as a script: numbers and pieces, taken from the front; an empty rest is zeros."""
+"""Fuzzed bytes as a script: numbers and pieces are taken from the front; after the end come zeros."""
 
 from __future__ import annotations
 
 
 class Script:
-    """What a state machine is told to do. Every byte counts, so that a mutation of one changes one thing."""
+    """Commands for a state machine.
+
+    Every byte is used, so that the mutation of one byte changes one command.
+    """
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -19,7 +22,7 @@ class Script:
         return self._data[self._at - 1] if self._at <= len(self._data) else 0
 
     def piece(self, most: int = 1_500) -> bytes:
-        """Take bytes, their number first: one byte, or two from 0x80 on."""
+        """Take a piece: its length in one byte, or in two from 0x80 on, then its bytes."""
         size = self.byte()
         if size & 0x80:
             size = (size & 0x7F) << 8 | self.byte()

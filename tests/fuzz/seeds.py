@@ -1,4 +1,4 @@
-"""What a first run starts with: the vectors that a parser takes, as scripts for the machines."""
+"""First inputs of a target: matching vectors for parsers, scripts with messages for state machines."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
+from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL
 from kukuri_sidecar.wire.tracker_record import seal_record, sign_record
-from kukuri_sidecar.wire.whereabouts import Whereabouts, encode_whereabouts
 from quic_packets import client_initial, crypto
 from vector_files import load
 
-MAX_SEEDS = 40  # per target; the rest is atheris's own work
+MAX_SEEDS = 40  # per target; atheris finds the others
 
 
 def seeds(name: str) -> list[bytes]:
-    """Return what a first run starts with: the vectors that a parser takes, as scripts for the machines."""
+    """Return the first inputs of a target: vectors that a parser accepts, or scripts for a state machine."""
     if name in SEEDS:
         return SEEDS[name]
     if name in PARSERS:
@@ -57,9 +57,7 @@ tls.push_server_hello(
         bytes(32), b"", 0x1301, 0, key_share=(tls.Group.X25519, SECRET.endpoint_id), supported_version=0x0304
     ),
 )
-_PARAMETERS = _TLS[1].partition(bytes.fromhex("0039008d"))[2][
-    :0x8D
-]  # of the real server's EncryptedExtensions
+_PARAMETERS = _TLS[1].partition(bytes.fromhex("0039008d"))[2][:0x8D]  # of a real server's EncryptedExtensions
 _FRAMES = [
     bytes.fromhex(frames)
     for frames in (
@@ -80,7 +78,7 @@ _PACKET = sign_endpoint_data(SECRET, EndpointData((), ("https://r.example/",)), 
 _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
-    "whereabouts": [encode_whereabouts(Whereabouts(1, True, None, (SocketAddr("192.0.2.1", 1),)))],
+    "whereabouts": [encode_whereabouts(HolePunchMessage(1, True, None, (SocketAddr("192.0.2.1", 1),)))],
     "dns_question": [encode_question("_iroh.key.example", 1)],
     "tracker_record": [_RECORD],
     "tracker_sealed": [seal_record(slot(), _RECORD, bytes(96))],
@@ -146,7 +144,7 @@ SEEDS = {
     ],
     "quic_parameters": [bytes([flags]) + _PARAMETERS for flags in range(4)],
 }
-"""What no vector holds."""
+"""Inputs that no vector contains."""
 
 MESSAGES = {
     "gossip_state": ((0x20, 1, 11, 0), "gossip"),
@@ -155,12 +153,12 @@ MESSAGES = {
     "relay_client_state": ((0x20, 0x30), "relay_frame"),
     "relay_server_state": ((0x30,), "relay_frame"),
 }
-"""How a script says that a message came, and which vectors are such messages."""
+"""The script's prefix for a received message, and the group of vectors with such messages."""
 
 
 @cache
 def _leaves() -> list[bytes]:
-    """Return every string of the vectors as it stands and, if it is hex, as bytes; the shortest first."""
+    """Return every string of the vectors as text and, if it is hex, as bytes; the shortest first."""
     found: dict[bytes, None] = {}
     below: list[Any] = [
         load(file) for file in ("gossip", "iroh", "mainline", "tracker", "port_mapping")
@@ -179,7 +177,7 @@ def _leaves() -> list[bytes]:
 
 
 def _some(found: list[bytes]) -> list[bytes]:
-    """Return short ones and long ones."""
+    """Return a selection of short and long inputs."""
     return found[:: len(found) // MAX_SEEDS + 1]
 
 

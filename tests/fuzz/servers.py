@@ -1,4 +1,4 @@
-"""Servers of ours under fire, with a real event loop: HTTP conversations, questions to the DNS server."""
+"""Fuzz targets for our servers, with a real event loop: HTTP connections, queries to the DNS server."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NOWHERE = SocketAddr("127.0.0.1", 0)
 
 
 class Conversation:
-    """Says its part in two pieces, whatever it hears, and hangs up."""
+    """A connection that sends its data in two pieces, ignores responses, and closes."""
 
     def __init__(self, data: bytes) -> None:
         half = len(data) // 2
@@ -52,14 +52,14 @@ class Conversation:
 
 
 class HttpMachine:
-    """An HTTP server that hears one connection after the other."""
+    """An HTTP server with one connection after the other."""
 
     def __init__(self, handler: Handler, max_body_bytes: int) -> None:
         self._server = HttpServer(NOWHERE, handler, max_body_bytes=max_body_bytes)
 
     def __call__(self, data: bytes) -> None:
         stream: Any = Conversation(data)
-        LOOP.run(self._server._talk(stream))  # `_serve` would log what breaks, and go on
+        LOOP.run(self._server._talk(stream))  # `_serve` would log the exception and continue
 
 
 def _pkarr_relay() -> HttpMachine:
@@ -77,7 +77,7 @@ def _iroh_relay() -> HttpMachine:
 
 
 class DnsMachine:
-    """A DNS server that is told records and asked for them."""
+    """A DNS server that gets records and queries for them."""
 
     def __init__(self) -> None:
         self._store = _store()

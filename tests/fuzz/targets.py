@@ -1,4 +1,4 @@
-"""All targets by name, and how to replay inputs without atheris."""
+"""All targets by name, and a function to replay inputs without atheris."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ TARGETS: dict[str, Callable[[], Target]] = {
     **SERVERS,
 }
 INPUTS_PER_LIFE = dict.fromkeys((*MACHINES, *QUIC, *SERVERS), 32)
-"""A state machine keeps its state for so many inputs: setting one up costs more than an input does."""
+"""A state machine keeps its state for this many inputs, because creating one costs more than an input."""
 
 
 def replay(name: str, inputs: list[bytes]) -> None:
-    """Give the inputs to a new target."""
+    """Pass the inputs to a new target."""
     target = TARGETS[name]()
     for data in inputs:
         target(data)

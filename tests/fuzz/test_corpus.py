@@ -1,4 +1,4 @@
-"""What fuzzing has found is never forgotten: every kept input and every crash, without atheris."""
+"""Replays every stored input and every crash, without atheris."""
 
 from __future__ import annotations
 
@@ -18,5 +18,5 @@ def test_targets_take_whatever_was_learned(name: str) -> None:
     most = INPUTS_PER_LIFE.get(name, len(learned))
     for start in range(0, len(learned), most):
         replay(name, learned[start : start + most])
-    for inputs in lives("crashes", name):  # what broke it once
+    for inputs in lives("crashes", name):  # inputs that once caused a crash
         replay(name, inputs)

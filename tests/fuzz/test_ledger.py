@@ -1,4 +1,4 @@
-"""Cases add up as long as the code is the same."""
+"""Cases are summed up as long as the code is unchanged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parsers start without a compiled library, and CPython takes over when one calls it."""
+"""Parsers start without the compiled libraries; the first call of one restarts on CPython."""
 
 from __future__ import annotations
 

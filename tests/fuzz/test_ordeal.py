@@ -1,4 +1,4 @@
-"""Whatever breaks a target is kept, with what a state machine heard before."""
+"""Failing inputs are stored, together with the earlier inputs of a state machine."""
 
 from __future__ import annotations
 

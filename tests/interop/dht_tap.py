@@ -1,4 +1,4 @@
-"""The only DHT node of a private network, inside the test: it serves, and writes down who asks what."""
+"""The only DHT node of a private network, inside the test process: it serves queries and records them."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import NamedTuple
 import anyio
 
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
-from kukuri_sidecar.node.agenda import Agenda
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.servers.dht_server import LOCAL
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.events import AnnouncePeer as Announce
 from kukuri_sidecar.proto.dht.events import LookupFinished, LookupId
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -25,14 +25,14 @@ HERE = SocketAddr("127.0.0.1", 0)
 
 
 class Asked(NamedTuple):
-    """One query."""
+    """One received query."""
 
-    port: int  # of whoever asked, on 127.0.0.1
+    port: int  # of the sender, on 127.0.0.1
     args: Args
 
 
 class Tap:
-    """What the node was asked so far, in order."""
+    """The queries that the node has received, in order."""
 
     def __init__(self, udp: UdpSocket, dht: Dht) -> None:
         self.address = str(udp.address)
@@ -49,15 +49,18 @@ class Tap:
         self._changed.set()
 
     def rounds(self, port: int, key: Target | None = None) -> int:
-        """How often the sidecar at ``port`` has looked for members (of ``key``): a look-up asks us once."""
+        """Return how often the sidecar at ``port`` has looked up members (of ``key``).
+
+        A lookup queries this node exactly once.
+        """
         return self._count(GetPeers, port, key)
 
     def announces(self, port: int, key: Target | None = None) -> int:
-        """How often it announced itself."""
+        """Return how often the sidecar announced itself."""
         return self._count(AnnouncePeer, port, key)
 
     def keys(self, port: int) -> set[Target]:
-        """What it announced itself under."""
+        """Return the keys under which the sidecar announced itself."""
         return {
             asked.args.info_hash
             for asked in self.asked
@@ -65,7 +68,7 @@ class Tap:
         }
 
     async def until(self, is_true: Callable[[], bool], timeout_s: float = 30.0) -> None:
-        """Wait for queries until it is true."""
+        """Wait for queries until the condition is true."""
         with anyio.fail_after(timeout_s):
             while not is_true():
                 await self._changed.wait()
@@ -80,20 +83,20 @@ class Tap:
 
 @asynccontextmanager
 async def dht_service(rng: Random, *bootstrap: str) -> AsyncIterator[tuple[UdpSocket, Dht, Callable]]:
-    """Run a service on a socket of its own; the third value wants every received batch."""
-    udp, agenda = UdpSocket(HERE, UdpCounters()), Agenda()
+    """Run a DHT service on its own socket; the third value is the callback for received batches."""
+    udp, timer_queue = UdpSocket(HERE, UdpCounters()), TimerQueue()
 
     def send(datagrams: list[Datagram]) -> None:
         for data, to in datagrams:
             udp.send(data, to)
 
     dht = Dht(
-        config=LOCAL, bootstrap=bootstrap, agenda=agenda, rng=rng, send=send,
+        config=LOCAL, bootstrap=bootstrap, timer_queue=timer_queue, rng=rng, send=send,
         on_public_address=lambda: None, saved={},
     )  # fmt: skip
     try:
         async with anyio.create_task_group() as tasks:
-            await tasks.start(agenda.run)
+            await tasks.start(timer_queue.run)
             await tasks.start(dht.run, [udp.address])
             yield udp, dht, partial(tasks.start, udp.run)
             tasks.cancel_scope.cancel()
@@ -103,7 +106,7 @@ async def dht_service(rng: Random, *bootstrap: str) -> AsyncIterator[tuple[UdpSo
 
 @asynccontextmanager
 async def tapped_dht(rng: Random) -> AsyncIterator[Tap]:
-    """Run the node."""
+    """Run the recording node."""
     async with dht_service(rng) as (udp, dht, receive):
         tap = Tap(udp, dht)
         await receive(tap.on_batch)
@@ -111,7 +114,7 @@ async def tapped_dht(rng: Random) -> AsyncIterator[Tap]:
 
 
 async def announce_falsely(rng: Random, bootstrap: str, key: Target, ports: list[int]) -> None:
-    """Announce every port as a member's, as anybody may."""
+    """Announce every port as a member's; the DHT lets anyone announce any port."""
     async with dht_service(rng, bootstrap) as (_, dht, receive):
         await receive(dht.datagrams)
         for port in ports:

@@ -1,4 +1,4 @@
-"""A private DHT of libtorrent nodes on loopback, each with an address of its own, in this process."""
+"""A private DHT of libtorrent nodes in this process, each on its own loopback address."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FIRST_HOST = 10  # 127.0.2.10 and up
 
 @contextmanager
 def libtorrent_network() -> Iterator[list[str]]:
-    """Start the nodes, introduce them to each other; yields their addresses."""
+    """Start the nodes and introduce them to each other; yields their addresses."""
     hosts = [f"127.0.2.{FIRST_HOST + number}" for number in range(NODES)]
     with libtorrent_net(hosts, contacts=NODES // 2) as nodes:
         yield [str(node.addr) for node in nodes]

@@ -1,6 +1,6 @@
-"""Rust nodes and sidecars that look for each other in every way at once, and with one of the ways dead.
+"""Rust nodes and sidecars find each other with all discovery sources enabled, and with one of them dead.
 
-By each source alone: test_dht_records, test_relay_records, test_local_network.
+Each source alone: test_dht_records, test_relay_records, test_local_network.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Places = dict[str, str]  # by source: bootstrap node, URL of the relay, `ip:port
 
 @asynccontextmanager
 async def places(net: Lab) -> AsyncIterator[Places]:
-    """A DHT and n0's server; the local network needs none."""
+    """Run a DHT and n0's DNS server; local discovery needs no server."""
     host = net.host()
     async with (
         dht_server("--bind", f"{host.address}:6881", "--nodes", "8", prefix=host.prefix) as dht,
@@ -41,7 +41,7 @@ async def places(net: Lab) -> AsyncIterator[Places]:
 
 
 def ours(host: Host, places: Places) -> AbstractAsyncContextManager[Sidecar]:
-    """Start a sidecar that publishes and looks everywhere."""
+    """Start a sidecar that publishes to and searches all sources."""
     server, _, origin = places["dns"].partition("/")
     config = {
         "net": {},
@@ -54,7 +54,7 @@ def ours(host: Host, places: Places) -> AbstractAsyncContextManager[Sidecar]:
 
 
 def theirs(host: Host, places: Places) -> AbstractAsyncContextManager[RustPeer]:
-    """Start a Rust node that does the same."""
+    """Start a Rust node that publishes to and searches all sources."""
     return rust_peer(
         bind=f"{host.address}:0",
         dht=[places["dht"]],
@@ -67,7 +67,7 @@ def theirs(host: Host, places: Places) -> AbstractAsyncContextManager[RustPeer]:
 
 
 async def test_they_meet_by_all_sources_together() -> None:
-    """In the end each of the four has both records."""
+    """At the end all four sources return the records of both sides."""
     with lab() as net:
         async with places(net) as all_places, ours(net.host(), all_places) as we:
             async with theirs(net.host(), all_places) as rust:
@@ -80,7 +80,7 @@ async def test_they_meet_by_all_sources_together() -> None:
 
 
 async def told(host: Sidecar, endpoint_id: str, address: str, *, by: list[str]) -> None:
-    """Wait until the sources say where an endpoint is; each has its own pace."""
+    """Wait until the given sources have reported an endpoint's address; they take different times."""
     while True:
         found = await host.call("discovery.resolve", endpoint_id=endpoint_id, until="all")
         if sorted({source for row in found["addresses"] for source in row["sources"]}) == by:
@@ -90,7 +90,7 @@ async def told(host: Sidecar, endpoint_id: str, address: str, *, by: list[str]) 
 
 
 async def test_they_meet_with_any_of_the_sources_dead() -> None:
-    """Both sides are told of a server that never answers, or nobody hears a multicast."""
+    """The dead source is a server that never answers, or blocked multicast."""
     with lab() as net:
         silent = net.host()
         net.cut([silent])

@@ -1,4 +1,4 @@
-"""A sidecar and real Rust nodes dial each other in the same moment, and are neighbours for good."""
+"""A sidecar and real Rust nodes dial each other at the same moment and stay neighbors."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(120)]
 
 NODES = 8
 BEATS = 12
-BEAT_S = 0.25  # 3 s in all: a link that one side takes for dead is closed after 2 s
+BEAT_S = 0.25  # 12 beats take 3 s: a connection that one side considers dead is closed after 2 s
 
 
 async def test_both_join_at_once_and_talk_on() -> None:
-    """L33: there the sides kept different connections and never heard each other again."""
+    """After simultaneous dials both sides must keep the same connection.
+
+    Otherwise they never hear each other.
+    """
     async with AsyncExitStack() as stack:
         ours = await stack.enter_async_context(node())
         rusts = {f"{n:064x}": await stack.enter_async_context(rust_peer()) for n in range(NODES)}

@@ -1,7 +1,8 @@
-"""Our DHT node among npm bittorrent-dht nodes, and npm pkarr as the oracle of packets.
+"""Our DHT node among npm bittorrent-dht nodes, and npm pkarr as the reference for packets.
 
-The conformance list of mainline-dht.md 3.6. bittorrent-dht takes every asker into its table, also a read-only
-one, and its look-ups wait 2 s for a contact that is silent: our nodes here serve.
+Tests c1 to c16 are the same for every implementation (see also test_dht_libtorrent and test_dht_rust).
+bittorrent-dht adds every querying node to its routing table, even a read-only one, and its lookups wait 2 s
+for a silent contact: therefore our nodes here serve queries.
 """
 
 from __future__ import annotations
@@ -97,7 +98,7 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: JsNet) -> No
     await net.do("announce", node=4, info_hash=theirs.hex(), port=6_666)
     report = await ours.announce(mine, 5_555)
     assert report.write is not None
-    assert report.write.stored >= 8  # more when these are unusually near: they may be liars
+    assert report.write.stored >= 8  # more if the nearest ids are suspiciously close
     found = await net.do("peers", node=9, info_hash=mine.hex())
     assert f"{ours.addr.host}:5555" in found["peers"]
     assert SocketAddr(net.addrs[4].host, 6_666) in await ours.peers(theirs)
@@ -105,7 +106,7 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: JsNet) -> No
 
 @pytest.mark.parametrize("salt", [b"", b"foobar", b"s" * 64])
 async def test_c4_c6_what_we_put_js_gets(salt: bytes, ours: OurNode, net: JsNet) -> None:
-    value = os.urandom(996)  # 1,000 as bencoded: the most that BEP 44 allows
+    value = os.urandom(996)  # 1,000 bytes bencoded: the limit of BEP 44
     secret, item = fresh(value, 1_790_000_000_000_000, salt)
     report = await ours.put(item)
     assert report.write is not None
@@ -124,7 +125,7 @@ async def test_c5_c6_what_js_puts_we_get(salt: bytes, ours: OurNode, net: JsNet)
 
 
 async def test_an_item_with_seq_0_is_found_too(ours: OurNode, net: JsNet) -> None:
-    """Our first question says 0 and so excludes it where a node heeds that; then we ask once more without."""
+    """Our first query has seq 0, so nodes leave out an item with seq 0; we repeat the query without a seq."""
     seed = os.urandom(32)
     await js_put(net, 2, seed, b"zero", seq=0)
     item, _ = await ours.get(SecretKey(seed).endpoint_id)
@@ -146,7 +147,7 @@ async def test_c7_an_update_is_seen_by_all(ours: OurNode, net: JsNet) -> None:
 
 
 async def test_the_same_item_again_counts_as_stored(ours: OurNode) -> None:
-    """iroh publishes the same packet every hour; bittorrent-dht refuses it with 302 (client.js:633)."""
+    """iroh publishes the same packet every hour; bittorrent-dht refuses it with error 302 (client.js:633)."""
     _, item = fresh(b"hourly", 7)
     await ours.put(item)
     report = await ours.put(item)
@@ -214,7 +215,7 @@ async def test_c14_half_of_the_network_dies() -> None:
 
 
 async def test_three_kinds_of_nodes_in_one_network() -> None:
-    """libtorrent, bittorrent-dht and ours: whatever one stores, the others read."""
+    """libtorrent, bittorrent-dht and our nodes read what the others store."""
     with libtorrent_net([f"127.{190 + i}.1.1" for i in range(6)], contacts=4) as lt:
         async with (
             js_net(6, "127.200", lt[0].addr) as net,
@@ -282,7 +283,7 @@ async def test_a_record_travels_through_their_dht(ours: OurNode, other: OurNode)
 
 
 def test_the_lock_file_names_no_registry() -> None:
-    """So `npm ci` takes the packages from whatever registry the machine is told to use."""
+    """Without registry URLs, `npm ci` uses the registry that the machine is configured with."""
     from peers.dht_js import FOLDER
 
     assert '"resolved"' not in (FOLDER / "package-lock.json").read_text()

@@ -1,7 +1,7 @@
-"""Sybils around an endpoint's key in the DHT, with an old record of it (trust.md E2, R2).
+"""Sybils around an endpoint's key in the DHT that return an old record of it.
 
-They are there before it publishes, and get most of the writes. We find it all the same, again and again; a
-hundred of them are in `make sim-dht`.
+They are in place before the endpoint publishes, and receive most of the writes. Every lookup must still find
+the new record. `make sim-dht` simulates a hundred of them.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="127/8 and epoll"),
 ]
 LOOKUPS = 8
-HONEST = "24"  # nodes; of 50 the key's neighbours may know enough good ones, and take in no more
+HONEST = "24"  # with 50 nodes, the key's neighbors may have full buckets and add no hostile node
 
 
 @asynccontextmanager
 async def liars(seed: str, nodes: Sequence[str]) -> AsyncIterator[None]:
-    """Surround the key; at the end they must have been asked for it."""
+    """Run hostile nodes around the key; fail if they were never queried for it."""
     command = [sys.executable, "-m", "adversary.liars", seed, *nodes]
     async with await anyio.open_process(command, env=ENVIRONMENT, stderr=None) as process:
         assert process.stdin
@@ -57,6 +57,6 @@ async def test_a_key_among_liars_is_found(publisher: str) -> None:
             if publisher == "sidecar":
                 await published(named)
             peer = await connected(ours, named.endpoint_id)
-            for _ in range(LOOKUPS):  # each starts where the last one ended: among the liars
+            for _ in range(LOOKUPS):  # each lookup starts at the last one's closest nodes: the hostile ones
                 assert (await ours.call("discovery.resolve", endpoint_id=named.endpoint_id))["addresses"]
             assert peer["endpoint_id"] == named.endpoint_id

@@ -1,7 +1,8 @@
-"""Our DHT node among real libtorrent nodes: the conformance list C1-C16 of mainline-dht.md 3.6.
+"""Our DHT node among real libtorrent nodes: conformance tests c1 to c16.
 
-libtorrent takes into its table whoever writes with a valid token, read-only or not, and its look-ups wait up
-to 15 s for a contact that is silent. So our writers here serve, and live as long as the network.
+libtorrent adds every node that writes with a valid token to its routing table, even a read-only one, and its
+lookups wait up to 15 s for a silent contact. Therefore our writing nodes here serve queries and run as long
+as the network.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ async def test_c1_every_node_answers_and_says_how_it_sees_us(
 async def test_c2_a_look_up_reaches_the_true_closest(
     ours: OurNode, raw: RawClient, net: list[LibtorrentNode]
 ) -> None:
-    """By the distances of all ids that exist."""
+    """Compares with the distances of all node ids in the network."""
     ids = await ids_of(raw, net)
     for _ in range(5):
         target = Target(os.urandom(20))
@@ -107,7 +108,7 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: list[Libtorr
     net[4].announce(theirs, 6_666)
     report = await ours.announce(mine, 5_555)
     assert report.write is not None
-    assert report.write.stored >= 8  # more when these are unusually near: they may be liars
+    assert report.write.stored >= 8  # more if the nearest ids are suspiciously close
     assert SocketAddr(ours.addr.host, 5_555) in await run_sync(net[9].peers, mine)
     announced = SocketAddr(net[4].addr.host, 6_666)
     await run_sync(wait_for, lambda: announced in net[8].peers(theirs), "announcement")
@@ -118,11 +119,11 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: list[Libtorr
 async def test_c4_c6_what_we_put_libtorrent_gets(
     salt: bytes, ours: OurNode, net: list[LibtorrentNode]
 ) -> None:
-    value = os.urandom(996)  # 1,000 as bencoded: the most that BEP 44 allows
+    value = os.urandom(996)  # 1,000 bytes bencoded: the limit of BEP 44
     secret, item = fresh(value, 1_790_000_000_000_000, salt)
     report = await ours.put(item)
     assert report.write is not None
-    assert report.write.stored >= len(net) - 1  # 20 copies, as far as there are nodes
+    assert report.write.stored >= len(net) - 1  # 20 copies, or as many as there are nodes
     assert await run_sync(net[7].get, secret.endpoint_id, salt) == (value, item.seq)
 
 
@@ -141,7 +142,7 @@ async def test_c5_c6_what_libtorrent_puts_we_get(
 async def test_c7_an_update_is_seen_by_all(ours: OurNode, net: list[LibtorrentNode]) -> None:
     secret, item = fresh(b"first")
     await ours.put(item)
-    assert await run_sync(net[0].put, secret.seed, b"second") == 8  # libtorrent adds one to the seq it sees
+    assert await run_sync(net[0].put, secret.seed, b"second") == 8  # libtorrent increments the seq
     newest, _ = await ours.get(secret.endpoint_id)
     assert newest is not None
     assert (newest.value, newest.seq) == (text(b"second"), 2)
@@ -155,11 +156,11 @@ async def test_c7_an_update_is_seen_by_all(ours: OurNode, net: list[LibtorrentNo
 async def test_c8_of_two_writers_that_know_the_same_one_wins(
     ours: OurNode, other: OurNode, raw: RawClient, net: list[LibtorrentNode]
 ) -> None:
-    """Nodes that the first put did not reach keep nothing, and so take what the loser sends."""
+    """Nodes that missed the first put have no item, and therefore accept the second writer's item."""
     secret, item = fresh(b"start")
     await ours.put(item)
     won = (await ours.put(sign_item(secret, text(b"mine"), 2), cas=1)).write
-    # A node that missed both earlier writes takes this one: of equal seq, the larger value is the newest.
+    # A node that missed both earlier writes accepts this one. With equal seq, the larger value wins.
     lost = (await other.put(sign_item(secret, text(b"also"), 2), cas=1)).write
     assert won is not None
     assert lost is not None
@@ -172,7 +173,7 @@ async def test_c8_of_two_writers_that_know_the_same_one_wins(
 
 
 async def test_c8_of_two_writers_at_the_same_time_one_wins(ours: OurNode, other: OurNode) -> None:
-    """Whoever reaches most nodes first; the other is told that there is a conflict."""
+    """The writer that reaches most nodes first wins; the other gets a conflict."""
     secret, item = fresh(b"start")
     await ours.put(item)
     outcomes: dict[str, WriteOutcome] = {}
@@ -195,7 +196,7 @@ async def test_c9_an_old_seq_is_not_most_recent(ours: OurNode) -> None:
     report = await ours.put(sign_item(secret, text(b"old"), 8))
     assert report.write is not None
     assert report.write.outcome is WriteOutcome.NOT_MOST_RECENT
-    again = await ours.put(item)  # the same once more, as iroh does every hour
+    again = await ours.put(item)  # iroh repeats the same put every hour
     assert again.write is not None
     assert again.write.outcome is WriteOutcome.STORED
 
@@ -219,7 +220,7 @@ async def test_c10_a_read_only_node_enters_no_table(
 
 @pytest.mark.parametrize("size", [5, 300, 900])
 async def test_c11_libtorrent_stores_on_a_network_of_ours(size: int) -> None:
-    """Also what is larger than three times its question: libtorrent answers the ping that we want first."""
+    """Includes items larger than three times the query: libtorrent first answers the ping that we require."""
     seed, value, info_hash = os.urandom(32), os.urandom(size), Target(os.urandom(20))
     async with our_network(12, 65) as nodes:
         with (
@@ -289,7 +290,10 @@ async def test_c14_half_of_the_network_dies() -> None:
 
 @pytest.mark.timeout(150)
 async def test_c16_with_its_own_settings_libtorrent_does_not_ban_us() -> None:
-    """More than 50 datagrams in 10 s, and it is silent for five minutes: 100 look-ups on our own limits."""
+    """libtorrent ignores an address for five minutes after 50 datagrams in 10 s.
+
+    100 lookups within our own rate limits must not trigger that.
+    """
     with libtorrent_net([f"127.{110 + i}.1.1" for i in range(12)], QUIET, contacts=6) as net:
         async with (
             our_node("127.109.1.1", [node.addr for node in net[:3]]) as ours,
@@ -298,25 +302,25 @@ async def test_c16_with_its_own_settings_libtorrent_does_not_ban_us() -> None:
             await ours.contacts(6)
             answers = [(await ours.find(Target(os.urandom(20)))).answers for _ in range(100)]
             assert min(answers[-20:]) >= 6
-            for node in net:  # and from our very address they still hear us
+            for node in net:  # the nodes still accept queries from our address
                 assert isinstance(await raw.ask(node.addr, krpc.Ping()), Response)
 
 
-# --- the matrix of mainline-dht.md 3.5 ---------------------------------------------------------------------
+# --- put and get: answers to every kind of regular input ----------------------------------------------------
 
 
 async def judged(raw: RawClient, node: SocketAddr) -> list[object]:
-    """Put and get in every way that the matrix lists; return what came of it."""
+    """Put and get in every listed way; return the results."""
     secret, item = fresh(b"v", 6)
     got = await raw.ask(node, krpc.Get(item.target, 0))
     assert isinstance(got, Response)
     assert got.token is not None
     puts = [
-        krpc.PutMutable(item, got.token, 99),  # nothing is there: cas means nothing
-        krpc.PutMutable(item, got.token),  # the same again
-        krpc.PutMutable(sign_item(secret, text(b"v"), 5), got.token),  # older
+        krpc.PutMutable(item, got.token, 99),  # with nothing stored, cas has no effect
+        krpc.PutMutable(item, got.token),  # the same item again
+        krpc.PutMutable(sign_item(secret, text(b"v"), 5), got.token),  # older seq
         krpc.PutMutable(sign_item(secret, text(b"w"), 7), got.token, 5),  # cas mismatch
-        krpc.PutMutable(sign_item(secret, text(b"w"), 5), got.token, 5),  # both
+        krpc.PutMutable(sign_item(secret, text(b"w"), 5), got.token, 5),  # older seq and cas mismatch
         krpc.PutMutable(sign_item(secret, text(b"w"), 7), got.token, 6),
         krpc.PutMutable(item._replace(signature=bytes(64), seq=9), got.token),
     ]
@@ -334,7 +338,7 @@ async def judged(raw: RawClient, node: SocketAddr) -> list[object]:
 
 
 async def test_we_judge_as_libtorrent_does(ours: OurNode, raw: RawClient) -> None:
-    """A node of its own: the client is in its table afterwards, and silent."""
+    """Uses a separate node, because the client stays in its routing table and answers no queries."""
     with libtorrent_net(["127.77.1.1"], contacts=0) as (theirs,):
         expected = await judged(raw, theirs.addr)
     assert expected[:7] == [

@@ -24,7 +24,7 @@ pytestmark = [
 ]
 
 DNS_PORT = 53
-BLACK_HOLE = "198.18.7.7"  # routed, and nobody is there
+BLACK_HOLE = "198.18.7.7"  # routed, but no host has this address
 LITERAL_NODE = "198.18.8.8:6881"
 
 
@@ -42,9 +42,10 @@ def is_krpc(sent: Sent) -> bool:
 
 
 async def datagrams(*, enable_dht: bool) -> list[Sent]:
-    """Ask for everything that needs the DHT; return what left the process, bound as it is by default.
+    """Make every call that uses the DHT; return the datagrams of the process, bound to its default addresses.
 
-    The last call ends when a dial into nowhere has timed out, so all has had five seconds by then.
+    The last call ends with the timeout of a dial to an unreachable address, so every lookup has had five
+    seconds.
     """
     config: Json = {
         "enable_dht": enable_dht,
@@ -71,7 +72,7 @@ async def datagrams(*, enable_dht: bool) -> list[Sent]:
 
 
 async def test_switched_off_means_no_dht_packet_at_all() -> None:
-    """Nor the look-up of a bootstrap host's name. What is left is the dial that was asked for."""
+    """The DNS lookup of a bootstrap host's name is not sent either. Only the requested dial remains."""
     sent = await datagrams(enable_dht=False)
     assert {(one.host, one.port) for one in sent} == {(BLACK_HOLE, 4433)}
     assert not any(map(is_krpc, sent))

@@ -1,6 +1,6 @@
-"""Endpoint records between real iroh 1.x and us: an endpoint id is enough.
+"""Endpoint records between real iroh 1.x and sidecars: an endpoint id is enough to connect.
 
-Through a DHT of our nodes, and through one of libtorrent nodes.
+Tested with a DHT of our nodes and with a DHT of libtorrent nodes.
 """
 
 from __future__ import annotations
@@ -21,21 +21,27 @@ from peers.sidecar import RpcError, Sidecar, node
 
 pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(90)]
 
-DHT_NODES = 4  # a look-up of iroh wants more than one answer
-PATIENCE_S = 1.0  # between two tries: who asks a DHT node too often is not answered for minutes
+DHT_NODES = 4  # a lookup of iroh needs more than one response
+PATIENCE_S = 1.0  # between two attempts: DHT nodes ignore a host for minutes if it queries too often
 
 _hosts = count(10)
 
 
 def dht(bootstrap: Sequence[str], mode: str = "server", **more: Any) -> dict[str, Any]:
-    """The configuration of one node. Each has an address of its own: DHT nodes count queries by host."""
+    """Return the configuration of one node.
+
+    Each node has its own address, because DHT nodes count queries by host.
+    """
     net = {"bind_v4": f"127.0.1.{next(_hosts) % 256}:0", "bind_v6": None}
     return {"net": net, "dht": {"bootstrap_nodes": list(bootstrap), "mode": mode}, **more}
 
 
 @asynccontextmanager
 async def network() -> AsyncIterator[list[str]]:
-    """A private DHT on loopback; yields the addresses of its nodes. They publish nothing of their own."""
+    """Run a private DHT on loopback.
+
+    Yields the addresses of its nodes, which publish no records of their own.
+    """
     async with AsyncExitStack() as stack:
         nodes: list[str] = []
         for _ in range(DHT_NODES):
@@ -53,7 +59,7 @@ async def nodes() -> AsyncIterator[list[str]]:
 
 @pytest.fixture(params=["our_nodes", "libtorrent"])
 async def any_nodes(request: pytest.FixtureRequest) -> AsyncIterator[list[str]]:
-    """One kind of network after the other; in the second nobody of ours keeps anything."""
+    """Run each kind of network in turn; in the second one, no node of ours stores records."""
     if request.param == "our_nodes":
         async with network() as nodes:
             yield nodes
@@ -63,12 +69,12 @@ async def any_nodes(request: pytest.FixtureRequest) -> AsyncIterator[list[str]]:
 
 
 async def published(host: Sidecar) -> None:
-    """Wait until the sidecar's own schedule has put its record into the DHT."""
+    """Wait until the sidecar has published its record to the DHT on its own schedule."""
     await host.wait("discovery.published", sink="dht", ok=True, timeout_s=20)
 
 
 async def probed(rust: RustPeer, peer: str, within_s: float = 20.0) -> dict[str, Any]:
-    """Have the Rust node dial a bare id until it is found: its own first look-ups may come too early."""
+    """Have the Rust node dial a bare id until it succeeds: its first lookups may come before the record."""
     with anyio.fail_after(within_s):
         while True:
             try:
@@ -78,7 +84,7 @@ async def probed(rust: RustPeer, peer: str, within_s: float = 20.0) -> dict[str,
 
 
 async def connected(host: Sidecar, peer: str, within_s: float = 20.0) -> dict[str, Any]:
-    """Connect to a bare id; what is not published yet is not there yet."""
+    """Connect to a bare id; retry while its record is not published yet."""
     with anyio.fail_after(within_s):
         while True:
             try:
@@ -90,7 +96,7 @@ async def connected(host: Sidecar, peer: str, within_s: float = 20.0) -> dict[st
 
 
 async def test_rust_finds_and_dials_a_sidecar_by_its_id_alone(any_nodes: list[str]) -> None:
-    """What `dns`, `relay` or tickets would tell the Rust node is all switched off: only the DHT is left."""
+    """The Rust node's other sources (DNS, relay, tickets) are disabled: only the DHT is left."""
     async with node(config=dht(any_nodes, "client")) as ours, rust_peer(dht=any_nodes) as rust:
         await published(ours)
         answer = await probed(rust, ours.endpoint_id)
@@ -122,9 +128,9 @@ async def test_gossip_between_rust_and_a_sidecar_that_know_nothing_but_ids(nodes
 
 
 async def test_two_sidecars_connect_by_bare_id(any_nodes: list[str]) -> None:
-    """J3b: mutual seeds by id without addresses, one in `bootstrap_peers`, one in `topic.join`."""
+    """Each sidecar knows the other's id without an address, from `bootstrap_peers` or from `topic.join`."""
     topic = secrets.token_hex(32)
-    quiet: dict[str, Any] = {"rendezvous": {"schemes": []}}  # the topic's name must not be what helps
+    quiet: dict[str, Any] = {"rendezvous": {"schemes": []}}  # discovery by topic name is disabled
     seed = secrets.token_hex(32)
     first = SecretKey(bytes.fromhex(seed)).endpoint_id.hex()
     async with (
@@ -144,7 +150,7 @@ async def test_two_sidecars_connect_by_bare_id(any_nodes: list[str]) -> None:
 
 
 async def test_a_sidecar_that_moved_is_found_again(nodes: list[str]) -> None:
-    """J5: another port, the same id; the old record is replaced, the stale address only costs a moment."""
+    """After a restart on another port, the new record replaces the old one."""
     seed = secrets.token_hex(32)
     async with node(config=dht(nodes)) as seeker:
         async with node(config=dht(nodes), secret_key_hex=seed) as before:
@@ -180,5 +186,5 @@ async def test_publishing_on_request_says_how_many_nodes_keep_the_record(nodes: 
 
 
 def sink_time(host: Sidecar) -> int:
-    """Unix milliseconds of the last event, which the publication has just emitted."""
+    """Return the time of the last event in Unix milliseconds; it was emitted by the publication."""
     return int(host.events[-1]["ts_ms"])

@@ -1,7 +1,8 @@
-"""Our DHT node among Rust nodes: n0-mainline, which iroh's address lookup uses.
+"""Our DHT node among Rust nodes of n0-mainline, the crate that iroh's address lookup uses.
 
-The conformance list of mainline-dht.md 3.6, as far as it applies: the crate knows IPv4 only (no C13) and bans
-nobody (no C16). Its nodes bind every interface, so here all of them are 127.0.0.1 at ports of their own.
+Tests c1 to c16 are the same as in test_dht_libtorrent. Two do not apply: the crate supports only IPv4 (c13)
+and never bans a peer (c16). Its nodes bind every interface, so all of them are at 127.0.0.1 on separate
+ports.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from peers.peer import PeerError
 pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(90)]
 
 NODES = 12
-COPIES = NODES - 1  # of an item: everybody, but the last one may be slow
+COPIES = NODES - 1  # of an item: all nodes but one, because the last may be slow
 RECORD = EndpointData(
     (SocketAddr("203.0.113.5", 4_433),), ("https://use1-1.relay.n0.iroh.link./",), "user data"
 )
@@ -87,7 +88,7 @@ async def test_c1_every_node_answers_and_says_how_it_sees_us(raw: RawClient, net
 
 
 async def test_c2_a_look_up_reaches_the_true_closest(ours: OurNode, raw: RawClient, net: RustNet) -> None:
-    """By the distances of all ids that exist."""
+    """Compares with the distances of all node ids in the network."""
     ids = await ids_of(raw, net)
     for _ in range(5):
         target = Target(os.urandom(20))
@@ -102,7 +103,7 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: RustNet) -> 
     await net.announce(5, implied, None)
     report = await ours.announce(mine, 5_555)
     assert report.write is not None
-    assert report.write.stored >= 8  # more when these are unusually near: they may be liars
+    assert report.write.stored >= 8  # more if the nearest ids are suspiciously close
     assert await net.peers(9, mine) == {SocketAddr(ours.addr.host, 5_555)}
     assert await ours.peers(theirs) == {SocketAddr("127.0.0.1", 6_666)}
     assert await ours.peers(implied) == {net.addrs[5]}
@@ -110,7 +111,7 @@ async def test_c3_announces_are_found_by_either(ours: OurNode, net: RustNet) -> 
 
 @pytest.mark.parametrize("salt", [b"", b"foobar", b"s" * 64])
 async def test_c4_c6_what_we_put_rust_gets(salt: bytes, ours: OurNode, net: RustNet) -> None:
-    value = os.urandom(996)  # 1,000 as bencoded: the most that BEP 44 allows
+    value = os.urandom(996)  # 1,000 bytes bencoded: the limit of BEP 44
     secret, item = fresh(value, 1_790_000_000_000_000, salt)
     report = await ours.put(item)
     assert report.write is not None
@@ -129,7 +130,7 @@ async def test_c5_c6_what_rust_puts_we_get(salt: bytes, ours: OurNode, net: Rust
 
 
 async def test_immutable_values_travel_both_ways(ours: OurNode, raw: RawClient, net: RustNet) -> None:
-    """We put by hand: to a node that gave us a token."""
+    """Our put is sent by hand, to a node that returned a token."""
     mine, value = text(os.urandom(200)), os.urandom(200)
     target = immutable_target(mine)
     for addr in net.addrs:
@@ -213,7 +214,7 @@ async def test_c10_a_read_only_node_enters_no_table(ours: OurNode, raw: RawClien
 
 
 async def test_all_variants_of_one_seq_are_read(ours: OurNode, raw: RawClient, net: RustNet) -> None:
-    """Every node keeps another one, as with scheme tracker when many come at once."""
+    """Every node stores another variant, as happens when many peers publish to one tracker slot at once."""
     secret = SecretKey(os.urandom(32))
     items = {sign_item(secret, text(b"%d" % i), 1) for i in range(NODES)}
     for addr, item in zip(net.addrs, items, strict=True):
@@ -227,7 +228,7 @@ async def test_all_variants_of_one_seq_are_read(ours: OurNode, raw: RawClient, n
 
 
 async def test_a_record_travels_through_their_dht(ours: OurNode, net: RustNet) -> None:
-    """Byte for byte, as iroh's resolver reads it there."""
+    """The bytes are exactly those that iroh's resolver reads there."""
     packet = sign_endpoint_data(SecretKey(os.urandom(32)), RECORD, 1_790_000_000_000_002)
     await ours.put(packet.to_item())
     found = await net.get(4, packet.public_key)
@@ -237,12 +238,15 @@ async def test_a_record_travels_through_their_dht(ours: OurNode, net: RustNet) -
     assert parse_packet(packet_from_item(item)) == RECORD
 
 
-# --- a network of ours -------------------------------------------------------------------------------------
+# --- a network of our nodes ---------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [5, 300, 900])
 async def test_c11_rust_stores_on_a_network_of_ours(size: int) -> None:
-    """Also what is larger than three times its question: serving nodes answer the ping that we want first."""
+    """Includes items larger than three times the query, which need a verified address.
+
+    Serving nodes of the crate answer the ping that we require for that.
+    """
     seed, value, info_hash = os.urandom(32), os.urandom(size), Target(os.urandom(20))
     async with our_network(NODES, 214) as nodes, rust_net(2, [node.addr for node in nodes[:3]]) as net:
         await net.put(0, seed, value)
@@ -262,10 +266,10 @@ async def test_c11_rust_stores_on_a_network_of_ours(size: int) -> None:
 async def test_c11_a_client_of_theirs_reads_what_fits_three_times_its_question(
     size: int, is_found: bool
 ) -> None:
-    """It neither answers pings nor knows our second question: its address stays unproven (trust.md D4).
+    """The crate's clients answer no pings, so their address stays unverified and gets no large answer.
 
-    Its question has 104 bytes; an answer of 312 has room for one address, not for the URL of a relay. In the
-    public DHT others keep copies too.
+    A query has 104 bytes; an answer of at most three times that, 312 bytes, has room for one address but not
+    for a relay URL. In the public DHT, nodes of other implementations store copies too.
     """
     value = os.urandom(size)
     secret, item = fresh(value, 1_790_000_000_000_000)
@@ -286,7 +290,7 @@ async def test_c11_a_client_of_theirs_reads_everything_on_a_network_for_develope
             assert await net.get(0, secret.endpoint_id) == (bencode.decode(item.value), item.seq)
 
 
-# --- time and death ----------------------------------------------------------------------------------------
+# --- time and death of nodes --------------------------------------------------------------------------------
 
 
 async def test_c12_saved_nodes_are_enough_when_the_bootstrap_is_down(net: RustNet) -> None:
@@ -317,11 +321,11 @@ async def test_c14_half_of_the_network_dies() -> None:
             assert report.took_s < 1.5
 
 
-# --- what the crate is strict about (mainline-dht.md 0.2, 0.3, 2.3) ----------------------------------------
+# --- strictness of the crate --------------------------------------------------------------------------------
 
 
 async def tids_of_answers(client: RawClient, to: SocketAddr, data: bytes) -> list[bytes]:
-    """Send a datagram, then a ping: whatever is answered at all is answered before that."""
+    """Send a datagram, then a ping; return the transaction ids of all answers up to the ping's."""
     client.tell(to, data)
     before = len(client.heard)
     pong = await client.ask(to, krpc.Ping())
@@ -332,7 +336,10 @@ async def tids_of_answers(client: RawClient, to: SocketAddr, data: bytes) -> lis
 async def test_only_transaction_ids_of_four_bytes_come_back_as_they_were(
     size: int, answered: bool, raw: RawClient, net: RustNet
 ) -> None:
-    """Ours have four. An id of two bytes is answered with four, which its owner cannot match."""
+    """Our transaction ids have four bytes.
+
+    An id of two bytes is echoed as four, which the sender cannot match.
+    """
     tid = b"\xff" * size
     ping = encode(krpc.Query(tid, raw.node_id, krpc.Ping(), read_only=True))
     assert await tids_of_answers(raw, net.addrs[0], ping) == ([tid.rjust(4, b"\0")] if answered else [])
@@ -342,7 +349,7 @@ async def test_only_transaction_ids_of_four_bytes_come_back_as_they_were(
 async def test_a_put_without_a_target_is_not_understood(
     has_target: bool, raw: RawClient, net: RustNet
 ) -> None:
-    """BEP 44 has none; so ours carry one."""
+    """BEP 44 defines no `target` in a put, but the crate requires one; therefore ours have it."""
     _, item = fresh(b"targeted")
     got = await raw.ask(net.addrs[0], krpc.Get(item.target, 0))
     assert isinstance(got, Response)

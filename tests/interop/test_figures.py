@@ -1,4 +1,4 @@
-"""J10: what `metrics.get` counts as packets is what a capture of the network sees, to the last one."""
+"""The packet counters of `metrics.get` equal a capture of the network exactly."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def test_the_figures_are_those_of_the_capture() -> None:
                 "dht": {"bootstrap_nodes": network.addresses, "mode": "server"},
                 "dns": {"servers": [f"{GATEWAY}:{DNS_PORT}"], "timeout_ms": 200},
                 "enable_local": True,
-                "local": {"interfaces": ["eth"]},  # a question is one packet on each network
+                "local": {"interfaces": ["eth"]},  # a multicast query is one packet per interface
             }
             async with node(config=config, prefix=space.prefix) as we:
                 async with node(config={"enable_dht": False}, prefix=space.prefix) as they:
@@ -72,7 +72,7 @@ async def test_the_figures_are_those_of_the_capture() -> None:
                 for peer in (nobody, f"{nobody}@{GATEWAY}:9"):
                     with suppress(RpcError):
                         await we.call("peer.connect", peer=peer, timeout_ms=5000)
-                await we.call("config.set", patch=OFF)  # from now on nothing more is counted
+                await we.call("config.set", patch=OFF)  # disable all sources, so that the counters stop
                 figures = await we.call("metrics.get")
                 port = int(we.info["bound"][0].rpartition(":")[2])
         packets = space.datagrams()

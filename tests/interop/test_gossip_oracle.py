@@ -1,7 +1,7 @@
-"""Real iroh-gossip 0.35 as an oracle: it reads each message of our codec, ours reads its, the cores agree.
+"""Real iroh-gossip 0.35 as the reference: both codecs read each other's messages, and the cores agree.
 
-/iroh-gossip/0 and /1 carry the same messages (gossip-wire.md section 5); only the framing differs. That is
-the business of carriers, nodes of the same wheel that hand our bytes over: tests/peers/gossip_0_wheel.py.
+/iroh-gossip/0 and /1 carry the same messages; only the framing differs. The framing is done by carriers,
+nodes of the same wheel that forward our bytes: tests/peers/gossip_0_wheel.py.
 """
 
 from __future__ import annotations
@@ -72,8 +72,8 @@ PROGRAM = ROOT / "tests/peers/gossip_0_wheel.py"
 WHEEL = ROOT / ".cache/iroh-wheels/0.35.0"
 CARRIERS = 3
 WITHIN_S = 5.0
-QUIET_S = 0.3  # nothing is said: the oracle's own timers are 80 ms
-MAX_CONTENT = 4025  # at /0 the topic stands inside the frame; 4057 at /1
+QUIET_S = 0.3  # silence for this long means no further messages: the oracle's own timers are 80 ms
+MAX_CONTENT = 4025  # version 0 has the topic inside the frame; 4057 in version 1
 UNKNOWN = bytes(range(32))
 
 Event = dict[str, Any]  # a JSON line of the program
@@ -81,7 +81,7 @@ MessageT = TypeVar("MessageT")
 
 
 class Oracle:
-    """The subprocess with one oracle at a time. Events that nobody has waited for are kept in order."""
+    """The subprocess with one oracle at a time. Events that no call has taken yet are kept in order."""
 
     def __init__(self) -> None:
         if not (WHEEL / "iroh" / "__init__.py").is_file():
@@ -100,7 +100,7 @@ class Oracle:
         self._last_id = 0
 
     def start(self) -> None:
-        """Begin anew, with nodes that have never met."""
+        """Start over, with nodes that have never been connected."""
         self.events.clear()
         self.do("start", carriers=CARRIERS)
         started = self.wait(event="started")
@@ -124,7 +124,7 @@ class Oracle:
             self._lines.put(json.loads(line))
 
     def next(self, within_s: float) -> Event | None:
-        """Take the oldest event, whatever it is."""
+        """Take the oldest event of any kind."""
         if self.events:
             return self.events.pop(0)
         try:
@@ -145,7 +145,7 @@ class Oracle:
         raise AssertionError(f"no {fields}; untaken: {passed[-10:]}")
 
     def quiet(self) -> list[Event]:
-        """Return what still comes within a moment; it stays untaken."""
+        """Return the events until a pause of the oracle; they are not taken."""
         deadline = time.monotonic() + QUIET_S
         seen: list[Event] = []
         while (event := self.next(deadline - time.monotonic())) is not None:
@@ -169,7 +169,7 @@ class Oracle:
 
 
 class Carrier:
-    """A node that speaks our bytes to the oracle."""
+    """A node that forwards our messages to the oracle."""
 
     def __init__(self, oracle: Oracle, number: int, ready: Event) -> None:
         self.oracle, self.number = oracle, number
@@ -186,7 +186,7 @@ class Carrier:
             self.oracle.do("send", carrier=self.number, topic=topic.hex(), body=encode(message).hex())
 
     def expect(self, topic: TopicId, type_: type[MessageT], within_s: float = WITHIN_S) -> MessageT:
-        """Take the next frame for us; it must be of this type, and our codec writes it as the oracle did."""
+        """Take the next frame for us; it must have this type, and our codec must encode it identically."""
         frame = self.oracle.wait(within_s, event="frame", carrier=self.number, topic=topic.hex())
         body = bytes.fromhex(frame["body"])
         message = decode(body)
@@ -195,7 +195,7 @@ class Carrier:
         return message
 
     def frames(self, topic: TopicId) -> list[GossipMessage]:
-        """Return the messages that are still untaken after a moment."""
+        """Return all untaken messages until a pause of the oracle."""
         return [
             decode(bytes.fromhex(event["body"]))
             for event in self.oracle.quiet()
@@ -203,7 +203,7 @@ class Carrier:
         ]
 
     def meet(self, topic: TopicId) -> None:
-        """Become the oracle's neighbour."""
+        """Become the oracle's neighbor."""
         self.send(topic, Join(self.data))
         self.expect(topic, Neighbor)
 
@@ -222,7 +222,7 @@ def topic(rng: Random) -> TopicId:
 
 @pytest.fixture
 def oracle(running: Oracle, topic: TopicId) -> Oracle:
-    """Fresh nodes; the oracle has joined the topic."""
+    """Start new nodes; the oracle joins the topic."""
     running.start()
     running.do("subscribe", topic=topic.hex(), bootstrap=[])
     return running
@@ -237,7 +237,7 @@ def gossip(content: bytes, hops: int | None = 0) -> Gossip:
     return Gossip(message_id(content), content, hops)
 
 
-# --- membership, message by message ----------------------------------------------------------------------
+# --- membership, message by message -------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("with_data", [False, True])
@@ -266,7 +266,7 @@ def test_neighbor(oracle: Oracle, carriers: list[Carrier], topic: TopicId, prior
 def test_forward_join_makes_it_dial_the_newcomer(
     oracle: Oracle, carriers: list[Carrier], topic: TopicId, ttl: int
 ) -> None:
-    """It has read the id, the address inside the peer data and the time to live."""
+    """It has decoded the id, the address inside the peer data and the time to live."""
     a, b, _ = carriers
     a.meet(topic)
     a.send(topic, ForwardJoin(b.info, ttl))
@@ -280,7 +280,7 @@ def test_shuffle_is_answered_with_as_many_nodes_and_their_data_verbatim(
 ) -> None:
     a, b, c = carriers
     a.meet(topic)
-    extra = b"\xe1\x53\x43 after the addresses"  # ignored and carried (gossip-wire.md section 1)
+    extra = b"\xe1\x53\x43 after the addresses"  # unknown trailing bytes are ignored and forwarded
     nodes = (PeerInfo(b.id, b.data + extra), PeerInfo(c.id, None))[:count]
     a.send(topic, Shuffle(a.id, nodes, 0))
     reply = a.expect(topic, ShuffleReply)
@@ -290,7 +290,7 @@ def test_shuffle_is_answered_with_as_many_nodes_and_their_data_verbatim(
 def test_shuffle_of_another_origin_is_answered_to_the_origin(
     oracle: Oracle, carriers: list[Carrier], topic: TopicId
 ) -> None:
-    """It knows where the origin is from the node's own entry."""
+    """It takes the origin's address from the node's own entry."""
     a, b, _ = carriers
     a.meet(topic)
     a.send(topic, Shuffle(b.id, (b.info,), 0))
@@ -316,7 +316,7 @@ def test_disconnect(oracle: Oracle, carriers: list[Carrier], topic: TopicId, ali
     oracle.wait(event="closed", carrier=a.number)
 
 
-# --- broadcast, message by message ------------------------------------------------------------------------
+# --- broadcast, message by message --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 200, MAX_CONTENT])
@@ -337,7 +337,7 @@ def test_gossip_is_delivered_and_passed_on_with_the_next_round(
 def test_a_frame_above_the_limit_makes_it_deaf_for_the_connection(
     oracle: Oracle, carriers: list[Carrier], topic: TopicId
 ) -> None:
-    """Which is why ours never writes one. The limit is the frame's: 4097 bytes with the topic."""
+    """The limit is that of the frame: 4097 bytes with the topic. Therefore we never send such a frame."""
     a, *_ = carriers
     a.meet(topic)
     a.send(topic, gossip(bytes(MAX_CONTENT + 2)), gossip(b"after"))
@@ -401,7 +401,7 @@ def test_after_prune_it_announces_and_graft_fetches_the_payload(
     oracle.heard(topic, "received")
     oracle.publish(topic, b"lazily")
     assert a.expect(topic, IHave).items == ((message_id(b"lazily"), 0),)
-    a.send(topic, Graft(message_id(b"lazily"), 0))  # as if the core had waited in vain
+    a.send(topic, Graft(message_id(b"lazily"), 0))  # as if the core had waited for the message in vain
     assert a.expect(topic, Gossip) == gossip(b"lazily", 0)
     oracle.publish(topic, b"eager again")
     assert a.expect(topic, Gossip) == gossip(b"eager again", 0)
@@ -441,7 +441,7 @@ def test_as_many_announcements_as_fit_a_frame(
     a.meet(topic)
     names = [
         message_id(number.to_bytes(2, "big")) for number in range(115)
-    ]  # 116 at /1: no topic in the frame
+    ]  # 116 in version 1: no topic in the frame
     a.send(topic, IHave(tuple((name, 200) for name in names)))
     assert {a.expect(topic, Graft).id for _ in names} == set(names)
 
@@ -449,7 +449,7 @@ def test_as_many_announcements_as_fit_a_frame(
 def test_an_empty_announcement_and_what_follows_a_message_mean_nothing(
     oracle: Oracle, carriers: list[Carrier], topic: TopicId
 ) -> None:
-    """The carrier of extras of our own (gossip-wire.md section 1)."""
+    """Our protocol extensions are carried this way."""
     a, *_ = carriers
     a.meet(topic)
     oracle.do("send", carrier=a.number, topic=topic.hex(), body=(encode(IHave(())) + b"\xe1SC extra").hex())
@@ -467,13 +467,13 @@ def test_topics_it_has_not_joined_are_passed_over(
     assert a.frames(TopicId(UNKNOWN)) == []
 
 
-# --- our core against it ----------------------------------------------------------------------------------
+# --- our core against the oracle ----------------------------------------------------------------------------
 
 FAST = GossipConfig(membership=MembershipConfig(shuffle_interval_s=0.4))
 
 
 class CoreNode:
-    """Our production core behind a carrier; cores hand messages to one another without a network."""
+    """Our production core behind a carrier; cores pass messages to each other without a network."""
 
     def __init__(
         self, carrier: Carrier, topic: TopicId, others: list[CoreNode], config: GossipConfig
@@ -531,7 +531,10 @@ class CoreNode:
 
 
 def pump(cores: list[CoreNode], until: Callable[[], bool], within_s: float = WITHIN_S) -> None:
-    """Let the cores and the oracle talk until the condition holds; what it tells its host goes to `told`."""
+    """Pass messages between the cores and the oracle until the condition holds.
+
+    Events that the oracle reports to its host are appended to `told`.
+    """
     oracle = cores[0].carrier.oracle
     by_number = {core.carrier.number: core for core in cores}
     give_up_at = time.monotonic() + within_s
@@ -554,7 +557,7 @@ def pump(cores: list[CoreNode], until: Callable[[], bool], within_s: float = WIT
             told.append(event)
 
 
-told: list[Event] = []  # everything the oracle told its host during the test
+told: list[Event] = []  # every event that the oracle reported to its host during the test
 
 
 @pytest.fixture
@@ -582,7 +585,7 @@ def test_our_core_joins_talks_and_leaves(oracle: Oracle, cores: list[CoreNode]) 
     sizes = [0, 200, MAX_CONTENT]
     for size in sizes:
         a.broadcast(b"a" * size)
-        if size:  # of equal contents a node takes only one
+        if size:  # identical contents are delivered only once
             oracle.publish(a.topic, b"o" * size)
     pump(cores, lambda: len(oracle_received()) == 3 and len(a.delivered) == 2)
     assert oracle_received() == [b"a" * size for size in sizes]

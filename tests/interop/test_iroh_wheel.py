@@ -1,4 +1,4 @@
-"""QuicEndpoint and the real iroh endpoint of three PyPI wheels, both ways, on loopback, on a real loop."""
+"""QuicEndpoint and the real iroh endpoint of three PyPI wheels, in both directions, on loopback."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> str:
 
 
 def wheel_folder(version: str) -> Path:
-    """Where the wheel is; a missing one is a failure, never a skip."""
+    """Return the folder of the wheel; a missing wheel fails the test instead of skipping it."""
     folder = WHEELS / version
     if not (folder / "iroh" / "__init__.py").is_file():
         pytest.fail(f"the iroh {version} wheel is missing: run python tests/peers/fetch_iroh_wheels.py")
@@ -64,7 +64,7 @@ class Peer:
         await self._process.stdin.send(json.dumps({"do": action, **fields}).encode() + b"\n")
 
     async def event(self, *names: str) -> dict:
-        """The next event of one of these names; others are passed over."""
+        """Return the next event with one of these names; skip others."""
         with anyio.fail_after(8):
             async for line in self._lines:
                 event = json.loads(line)
@@ -170,7 +170,7 @@ class Ours:
 
 
 async def refusal_heard(us: Ours) -> None:
-    """Wait for iroh's alert, which may arrive after its report."""
+    """Wait for iroh's TLS alert, which may arrive after its report."""
     with anyio.fail_after(5):
         while us.endpoint.counters.handshakes_failed != 1:  # noqa: ASYNC110 - counters have no events
             await anyio.sleep(0.005)
@@ -190,7 +190,7 @@ def blob(seed: int) -> bytes:
 
 
 async def exchange(connection: Connection, user: User, peer: Peer) -> None:
-    """200 kB on a uni stream each way, byte-equal."""
+    """Send 200 kB on a unidirectional stream each way; both must arrive unchanged."""
     up = connection.open_uni()
     data = blob(1)
     for at in range(0, BLOB_BYTES, 20_000):
@@ -238,7 +238,7 @@ async def test_iroh_dials_us(version: str) -> None:
         assert (us.endpoint.counters.library_errors, us.endpoint.counters.handshakes_failed) == (0, 0)
 
 
-# --- Everybody who is not who they say ----------------------------------------------------------------------
+# --- Peers with a false identity ----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -319,7 +319,7 @@ def tamper_with(
 async def test_iroh_refuses_a_false_client_and_so_do_we(
     version: str, tamper: Callable[[RawKeyContext], None], code: int | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The wheel is the judge first; then our own endpoint gets the same client."""
+    """The wheel must refuse the client first; then our own endpoint must refuse the same client."""
     async with iroh(version) as peer, ours() as us, ours() as server:
         tamper_with(monkeypatch, tamper, is_client=True)
         start = time.perf_counter()
@@ -351,7 +351,7 @@ async def test_iroh_refuses_a_false_server(
         assert not us.accepted
 
 
-# --- What else a real iroh does -----------------------------------------------------------------------------
+# --- Other behaviour of a real iroh endpoint ----------------------------------------------------------------
 
 
 async def test_a_retry_of_iroh_is_answered() -> None:

@@ -1,4 +1,4 @@
-"""A real iroh-gossip node in place of kukuri: the example reads its hint, and says one of its own (J18)."""
+"""A real iroh-gossip node in place of kukuri: the example host reads its hint and sends a hint of its own."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from peers.sidecar import ROOT, command
 pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(120)]
 
 NAME = "kukuri:topic:demo"
-# requirements.md 7.3; kukuri pins this line in the wire snapshots of its core, field by field in this order.
+# kukuri pins this line in the wire snapshots of its core, field by field in this order.
 TOPIC = "815a80afff731158c9c654a809a8d856b6864a0786dd613aa0f35f241def6324"
 GOLDEN = (
     b'{"TopicObjectsChanged":{"topic_id":"kukuri:topic:demo",'
@@ -43,7 +43,7 @@ async def test_hints_are_understood_both_ways() -> None:
         async with await anyio.open_process(program, env={**os.environ, **LOOPBACK}, stderr=None) as host:
             try:
                 assert await kukuri.received(TOPIC) == GOLDEN
-                # Equal content is one message to gossip, so its answer names another post.
+                # gossip delivers identical contents only once, so the answer names another post
                 await kukuri.publish(TOPIC, GOLDEN.replace(b"obj-1", b"obj-2"))
                 assert host.stdout is not None
                 with anyio.fail_after(30):

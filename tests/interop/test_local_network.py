@@ -1,4 +1,4 @@
-"""Machines in one room without a way out: sidecars and Rust nodes find each other by multicast (J7, J9)."""
+"""Machines on one link without internet access: sidecars and Rust nodes find each other by multicast."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ def anyio_backend() -> str:
 
 
 async def message_after(sender: Sidecar, receiver: Sidecar, topic_id: str) -> float:
-    """Publish until something arrives; return the seconds that it took."""
+    """Publish until a message arrives; return the seconds that it took."""
     start, before = time.monotonic(), len(receiver.messages(topic_id))
     while len(receiver.messages(topic_id)) == before:
         assert time.monotonic() - start < 30
-        word = secrets.token_hex(8)  # one that nobody has seen is delivered
+        word = secrets.token_hex(8)  # new content each time: identical messages are delivered only once
         with suppress(RpcError):  # no_neighbors
             await sender.call("topic.publish", topic_id=topic_id, payload_b64=word)
         with anyio.move_on_after(0.1):
@@ -45,7 +45,7 @@ async def message_after(sender: Sidecar, receiver: Sidecar, topic_id: str) -> fl
 
 
 async def test_two_laptops_on_a_table_meet_by_the_topics_name() -> None:
-    """No DHT, no internet, no ticket; `make table` prints how fast the frozen binary is."""
+    """No DHT, no internet, no ticket; `make table` prints the time for the frozen binary."""
     with lan("a", "b") as room:
         async with node(config=LOCAL_ONLY, prefix=room["a"].prefix) as a:
             await a.call("topic.join", topic=TOPIC)
@@ -64,15 +64,15 @@ async def test_two_laptops_on_a_table_meet_by_the_topics_name() -> None:
 
 
 def hosts(told: Json) -> set[str]:
-    """Where it is, without ports."""
+    """Return the host's addresses without ports."""
     return {row["address"].rpartition(":")[0] for row in told["addresses"]}
 
 
 async def test_whoever_moves_goes_on_talking() -> None:
-    """J7: other addresses while connected.
+    """A peer changes its addresses while it is connected.
 
-    Whoever dialled is followed at once. The other one dials anew, here after 5 s: a younger connection could
-    be taken for one of two that were dialled at the same time.
+    When the dialling side moves, the connection migrates. When the other side moves, it dials again, here
+    after 5 s: a new connection that comes earlier could be mistaken for one of two simultaneous dials.
     """
     with lan("a", "b") as room:
         async with (
@@ -92,7 +92,7 @@ async def test_whoever_moves_goes_on_talking() -> None:
                 back = await message_after(other, mover, topic_id)
                 own = {f"10.77.0.{number}", f"[fd77::{number}]"}
                 changed = await mover.wait("node.changed")
-                while hosts(changed) != own:  # on a busy machine one address comes long after the other
+                while hosts(changed) != own:  # on a busy machine the second address may appear much later
                     changed = await mover.wait("node.changed")
                 published = await mover.wait("discovery.published", sink="local", ok=True)
                 while published["ts_ms"] < changed["ts_ms"]:
@@ -133,7 +133,7 @@ async def test_a_sidecar_without_anybody_asks_a_rust_node_for_its_topic() -> Non
             async with outside as stranger, inside as member:
                 await member.join(topic_id)
                 await ours.wait("topic.neighbor_up", endpoint_id=member.endpoint_id, timeout_s=30)
-                # The other one was asked at most once, and is left alone.
+                # The Rust node outside the topic was asked at most once, and then left alone.
                 with anyio.move_on_after(10):
                     await stranger.wait("connection_down", within_s=20)
                 assert len(stranger.seen("connection_up")) <= 1

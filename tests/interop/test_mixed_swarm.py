@@ -1,4 +1,4 @@
-"""Real Rust nodes and sidecars in one topic, as processes: talk, deaths, freezes, a silenced node."""
+"""Real Rust nodes and sidecars in one topic, as processes: messages, deaths, freezes, a silenced node."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from peers.swarm import Member, complaints, form, history_of, swarm, talking, un
 # A run takes 65 s; the rest is for machines on which twenty processes start slowly.
 pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(300)]
 
-MAX_CONTENT = 4057  # at the default of 4096 bytes a frame
-# A death is noticed after 15 s, between Rust nodes after 30; a silent Rust node is met anew 15 s later.
+MAX_CONTENT = 4057  # at the default limit of 4096 bytes per frame
+# A death is noticed after 15 s, between Rust nodes after 30 s; a silent Rust node is reconnected after 15 s.
 NOTICED_S = 35.0
 FROZEN_S = 40.0  # longer than every idle timeout and every cache
 MERGED_S = 10.0  # measured: less than the half second between publishes
-HEARD_AGAIN_S = 22.0  # 10 s of silence, 5 s for an answer, a moment to meet; the rest is for loaded machines
+HEARD_AGAIN_S = 22.0  # 10 s of silence, 5 s for a response, the rest to reconnect on a loaded machine
 
 KNOWN_COMPLAINTS = (
     # A connection between noq and another QUIC stack has neither of n0's extensions.
     "n0's nat traversal was not negotiated",
     "error=MultipathNotNegotiated",
-    # A message for a connection that has just ended, as every death ends some, of Rust nodes too; whether one
-    # falls into that moment is chance (iroh-gossip src/net.rs:682-693).
+    # A message was queued for a connection that had just ended. Rust peers cause this too, depending on the
+    # moment of their death (iroh-gossip src/net.rs:682-693).
     "failed to send: connection task send loop terminated",
 )
 
 
 def assert_sound(history: History) -> None:
-    """Nothing acknowledged is lost, nothing comes twice, nothing is made up."""
+    """Assert that no acknowledged message is lost, none is delivered twice and none is invented."""
     assert history.losses() == []
     assert history.repeats() == {}
     assert history.inventions() == set()
@@ -50,7 +50,7 @@ def describe(title: str, members: list[Member], history: History) -> str:
 
 
 def describe_missing(members: list[Member], history: History, since: float) -> str:
-    """Say whose messages did not reach whom, and when they were published."""
+    """List the messages that did not reach every member, and when they were published."""
     delivered = history.delivered_to()
     rusts = {member.name for member in members if member.is_rust}
     lines = [
@@ -80,7 +80,7 @@ class Outcome:
 
 
 async def talk_and_die(title: str, *, rusts: int, sidecars: int, victims: tuple[int, ...]) -> Outcome:
-    """Everybody talks, the victims are killed at once, the others talk on."""
+    """All members publish, the victims are killed at once, the others go on."""
     async with swarm(rusts=rusts, sidecars=sidecars) as members:
         await form(members)
         start = time.time()
@@ -101,7 +101,7 @@ async def talk_and_die(title: str, *, rusts: int, sidecars: int, victims: tuple[
             await anyio.sleep(NOTICED_S + 3)
         is_complete = await until_complete(members, killed_at + NOTICED_S, 15)
         history = history_of(members)
-        if sidecars:  # Rust nodes alone may stay apart for ever (defect U12)
+        if sidecars:  # iroh-gossip does not heal a split swarm, so Rust nodes alone may stay split
             assert is_complete, describe_missing(members, history, killed_at)
         recovered = max(0.0, history.recovered_after(killed_at))
         print(describe(title, members, history))
@@ -112,14 +112,14 @@ async def talk_and_die(title: str, *, rusts: int, sidecars: int, victims: tuple[
 
 
 async def test_ten_talk_three_die_and_no_rust_node_complains() -> None:
-    """Beside a control of ten Rust nodes that live through the same."""
+    """Compares with a control group of ten Rust nodes with the same deaths."""
     outcomes: dict[str, Outcome] = {}
 
     async def run(title: str, rusts: int, sidecars: int, victims: tuple[int, ...]) -> None:
         outcomes[title] = await talk_and_die(title, rusts=rusts, sidecars=sidecars, victims=victims)
 
     async with anyio.create_task_group() as tasks:
-        tasks.start_soon(run, "mixed", 5, 5, (0, 1, 5))  # the one that all joined through is among them
+        tasks.start_soon(run, "mixed", 5, 5, (0, 1, 5))  # 0 is the node through which all others joined
         tasks.start_soon(run, "control", 10, 0, (0, 1, 5))
     mixed, control = outcomes["mixed"], outcomes["control"]
     assert_sound(mixed.history)
@@ -131,10 +131,10 @@ async def test_ten_talk_three_die_and_no_rust_node_complains() -> None:
 
 
 async def test_half_of_the_swarm_freezes_and_the_halves_merge_again() -> None:
-    """Frozen processes are gone for the others; when they wake all their connections are dead."""
+    """The other members drop the frozen processes; when these resume, all their connections are dead."""
     async with swarm(rusts=5, sidecars=5) as members:
         await form(members)
-        frozen = members[:2] + members[5:8]  # two Rust nodes, with the first of all, and three sidecars
+        frozen = members[:2] + members[5:8]  # two Rust nodes, including the first of all, and three sidecars
         async with talking(members, "on", every_s=0.5):
             await anyio.sleep(2)
             for member in frozen:
@@ -157,17 +157,19 @@ async def test_half_of_the_swarm_freezes_and_the_halves_merge_again() -> None:
 
 
 async def test_a_rust_node_that_silenced_itself_is_heard_again() -> None:
-    """After 4058 bytes nothing leaves it (U1), and nothing but that tells. Sidecars meet it anew.
+    """After a message of 4058 bytes iroh-gossip sends nothing more, without any error.
 
-    Its links to other Rust nodes stay dead: those hear it by way of sidecars. It says little, because the
-    65th message that waits for such a link stops it for good.
+    Sidecars reconnect to it.
+
+    Its links to other Rust nodes stay dead; its messages reach those through sidecars. It publishes slowly,
+    because 65 messages waiting for such a link would block the node completely.
     """
     async with swarm(rusts=2, sidecars=3) as members:
         await form(members)
         silenced = members[0]
         assert silenced.is_rust
         await silenced.publish(bytes(MAX_CONTENT + 1))
-        silenced.published.clear()  # it "succeeds" and reaches nobody
+        silenced.published.clear()  # reported as successful, but never sent
         silenced_at = time.time()
         async with talking([silenced], "still", every_s=2.0):
             await anyio.sleep(HEARD_AGAIN_S + 5)

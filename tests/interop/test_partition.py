@@ -1,4 +1,4 @@
-"""A swarm of Rust nodes and sidecars on a network that is cut in two and healed."""
+"""A swarm of Rust nodes and sidecars on a network that is split in two and healed."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from peers.swarm import form, history_of, swarm, talking
 
 pytestmark = [pytest.mark.interop, pytest.mark.net, pytest.mark.anyio, pytest.mark.timeout(180)]
 
-CUT_S = 40.0  # every connection across has died by then: those between Rust nodes after 30 s
-MERGED_S = 60.0  # probes go out every 20 s, and one may ask a peer that knows the message
-WINDOW_S = 3.0  # merged: everybody has what was published for so long
-WAY_S = 3.0  # a message may be on its way so long
+CUT_S = 40.0  # by then every connection across has ended: between Rust nodes that takes 30 s
+MERGED_S = 60.0  # probes are sent every 20 s, and one may reach a peer that already has the message
+WINDOW_S = 3.0  # merged means: every message of this period has reached every member
+WAY_S = 3.0  # time that a message may take
 
 
 def is_complete(history: History, start: float, end: float, among: set[str]) -> bool:
-    """Say whether what ``among`` published in this time reached all of them."""
+    """Say whether all messages that ``among`` published in this period reached all of them."""
     delivered = history.delivered_to()
     messages = [p for p in history.published().values() if p.member in among and start <= p.at < end]
     return bool(messages) and all(among <= delivered[p.message] | {p.member} for p in messages)
@@ -29,7 +29,7 @@ def is_complete(history: History, start: float, end: float, among: set[str]) -> 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="network namespaces need root")
 async def test_a_partition_heals() -> None:
-    """Upstream's swarms stay two for ever (U12): the sidecars' probes find the other half."""
+    """iroh-gossip alone would stay split for ever; the sidecars' IHave probes find the other half."""
     with two_halves() as halves:
         async with swarm(rusts=4, sidecars=4, halves=halves) as members:
             await form(members)
@@ -41,7 +41,8 @@ async def test_a_partition_heals() -> None:
                 halves.cut()
                 await anyio.sleep(CUT_S)
                 now = time.time()
-                # A half need not be whole: a Rust node whose neighbours were all beyond the cut asks nobody.
+                # A half may itself be split: a Rust node whose neighbors were all in the other half contacts
+                # no new ones.
                 assert not is_complete(history_of(members), now - WINDOW_S - WAY_S, now - WAY_S, everybody)
                 healed_at = time.time()
                 halves.heal()

@@ -1,4 +1,4 @@
-"""`privacy.describe` against a capture of every datagram: what it names is what leaves, and nothing else."""
+"""`privacy.describe` against a capture of every datagram: exactly what it lists is sent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import pytest
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.node.place.port_mapping import ROUTER_PORT
+from kukuri_sidecar.node.reachability.port_mapping import ROUTER_PORT
 from kukuri_sidecar.wire import upnp
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import parse_packet
@@ -44,7 +44,7 @@ def query(sent: Sent) -> Args | None:
 
 
 def own(sent: Sequence[Sent], *but: str) -> list[Sent]:
-    """Leave out what others in the namespace sent: `but` are their addresses."""
+    """Leave out datagrams of other processes in the namespace; `but` are their addresses."""
     others = {SocketAddr.parse(address).port for address in but}
     return [one for one in sent if one.source_port not in others]
 
@@ -54,13 +54,13 @@ def announced(sent: Sequence[Sent]) -> set[bytes]:
 
 
 def keys(topic_id: str) -> set[bytes]:
-    """Where the topic's members announce themselves around now."""
+    """Return the keys under which the topic's members announce themselves at this time."""
     epoch = int(time.time() // EPOCH_S)
     return {announce_key(TopicId.from_hex(topic_id), None, epoch + i) for i in (-1, 0, 1)}
 
 
 async def test_what_is_published_is_what_is_described() -> None:
-    """The record in every `put`, the keys in every announce, and nobody but DHT nodes hears of us."""
+    """The record is in every `put`, the keys are in every announce, and only DHT nodes receive either."""
     with captured() as space:
         async with dht_server("--nodes", "4", prefix=space.prefix) as dht:
             config: Json = {"net": {}, "dht": {"bootstrap_nodes": dht.addresses}}
@@ -100,7 +100,10 @@ async def test_what_is_published_is_what_is_described() -> None:
 
 
 async def test_when_nothing_may_be_said_nothing_is_sent() -> None:
-    """`none` in every sink: the DHT hears questions only. Without the DHT there is no datagram at all."""
+    """With `none` for every sink, the DHT receives only lookups.
+
+    Without the DHT there is no datagram at all.
+    """
     silent: Json = {
         "publish": {"dht": "none", "provider": "none"},
         "rendezvous": {"schemes": []},

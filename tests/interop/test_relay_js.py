@@ -1,4 +1,4 @@
-"""npm pkarr writes to and reads from our relay; what it wrote, we find there and by DNS."""
+"""npm pkarr writes to and reads from our relay; we find its records there and through DNS."""
 
 from __future__ import annotations
 

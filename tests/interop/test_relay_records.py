@@ -1,4 +1,7 @@
-"""Endpoint records between real iroh 1.x and us, at pkarr relays and in DNS: theirs and ours."""
+"""Endpoint records between real iroh 1.x and sidecars, through pkarr relays and DNS servers.
+
+The servers are n0's, pubky's and our own.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +24,13 @@ PATIENCE_S = 20.0
 
 @pytest.fixture(params=["iroh_dns_server", "our_servers"])
 async def place(request: pytest.FixtureRequest) -> AsyncIterator[RecordServer]:
-    """n0's server, then `serve pkarr-relay --dns`: to both sides they are the same."""
+    """Run n0's server, then `serve pkarr-relay --dns`; clients must not notice a difference."""
     async with real_servers() if request.param == "iroh_dns_server" else record_server() as place:
         yield place
 
 
 async def published(host: Sidecar) -> None:
-    """Wait until the sidecar's own schedule has put its record at the relay."""
+    """Wait until the sidecar has published its record to the relay on its own schedule."""
     await host.wait("discovery.published", sink="pkarr", ok=True, timeout_s=PATIENCE_S)
 
 
@@ -49,7 +52,7 @@ async def test_a_sidecar_finds_and_dials_rust_by_its_id_alone(place: RecordServe
 
 
 async def test_the_pkarr_relay_takes_and_gives_our_records() -> None:
-    """pubky's server: it keeps them in the DHT, from where a sidecar without any relay has them too."""
+    """pubky's relay stores the records in the DHT, where a sidecar without any relay finds them too."""
     async with dht_server("--nodes", "8") as dht, real_servers(dht.addresses) as servers:
         assert servers.relay_url is not None
         relay = replace(servers, url=servers.relay_url)
@@ -61,7 +64,7 @@ async def test_the_pkarr_relay_takes_and_gives_our_records() -> None:
                 assert found["addresses"] == [{"address": they.info["bound"][0], "sources": ["dht"]}]
 
 
-NOBODY = "197f6b23e16c8532c6abc838facd5ea789be0c76b2920334039bfa8b3d368d61"  # n0 refuses what is no key
+NOBODY = "197f6b23e16c8532c6abc838facd5ea789be0c76b2920334039bfa8b3d368d61"  # n0 refuses an invalid key
 
 
 async def test_the_public_limit_of_writes_is_respected() -> None:
@@ -69,6 +72,6 @@ async def test_the_public_limit_of_writes_is_respected() -> None:
         await published(ours)
         errors = [(await ours.call("discovery.publish"))["sinks"][0]["error"] for _ in range(3)]
         assert errors[-1] == "rate_limited"
-        with pytest.raises(RpcError) as caught:  # reading has no limit there
+        with pytest.raises(RpcError) as caught:  # reading has no rate limit there
             await ours.call("discovery.resolve", endpoint_id=NOBODY)
         assert caught.value.details == {"source_errors": {"pkarr": "no_addresses"}}

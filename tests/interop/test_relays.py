@@ -1,4 +1,4 @@
-"""Rust nodes and sidecars that have nothing but a relay in common: n0's and ours."""
+"""Rust nodes and sidecars that can only reach each other through a relay: n0's and ours."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def our_relay() -> AsyncIterator[str]:
 
 @pytest.mark.parametrize("relay", [our_relay, iroh_relay])
 async def test_everybody_reaches_everybody_through_a_relay(relay: Relay) -> None:
-    """Rust dials Rust, a sidecar and is dialled by one; nobody has another way."""
+    """Rust dials Rust, Rust dials a sidecar and a sidecar dials Rust; no direct path exists."""
     async with AsyncExitStack() as stack:
         url = await stack.enter_async_context(relay())
         config = {"relay": {"mode": "only", "urls": [url]}}
@@ -59,7 +59,7 @@ async def test_everybody_reaches_everybody_through_a_relay(relay: Relay) -> None
 
 
 async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
-    """We dialled it through the relay; where it is besides, it tells inside the topic."""
+    """We dial a Rust node through the relay; it announces its direct addresses inside the topic."""
     async with (
         iroh_relay() as url,
         rust_peer(relay=url) as rust,
@@ -77,7 +77,10 @@ async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
 
 
 async def test_a_rust_node_that_dialled_us_through_the_relay_is_dialled_directly() -> None:
-    """It could never leave the relay itself; nothing that is said meanwhile is lost or comes twice."""
+    """Rust cannot leave the relay path itself, so we dial back.
+
+    No message is lost or delivered twice meanwhile.
+    """
     async with (
         iroh_relay() as url,
         rust_peer(relay=url) as rust,
@@ -122,5 +125,5 @@ async def test_a_restart_of_the_relay_is_a_pause() -> None:
 
 
 def relayed(endpoint_id: str, url: str) -> str:
-    """A ticket that names the relay only."""
+    """Return a ticket that names only the relay."""
     return encode_ticket(EndpointAddr(EndpointId.from_hex(endpoint_id), (), (url,)))

@@ -1,4 +1,4 @@
-"""Strangers meet with nothing but a topic's name: real sidecars, a private DHT on loopback (J3)."""
+"""Peers without shared contacts meet by the topic's name alone: real sidecars, a private DHT on loopback."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Sidecar, node, sidecar
 pytestmark = [pytest.mark.anyio, pytest.mark.timeout(120)]
 
 TARGET_P95_S = 6.0
-MERGE_S = 60.0  # J3
+MERGE_S = 60.0  # longest time until separate clusters have merged
 SECRET, OTHER_SECRET = "c2VjcmV0", "b3RoZXI="
-FIRST_PACKETS = 6  # of a dial that nobody answers within 3 s: the first and its repetitions
+FIRST_PACKETS = 6  # of a dial without an answer within 3 s: the first packet and its retransmissions
 Record = Callable[[str, object], None]
-ROUNDS = 4  # of looking for members: by the third everybody finds whoever can be found
+ROUNDS = 4  # of lookups for members: by the third, every reachable member has been found
 
 
 @pytest.fixture(scope="module")
@@ -45,7 +45,7 @@ def anyio_backend() -> str:
 
 @pytest.fixture(scope="module")
 async def network(anyio_backend: str) -> AsyncIterator[RunningDht]:
-    """A hundred nodes, a fifth of them dead, 80 ms away."""
+    """A hundred nodes with a delay of 80 ms; a fifth of them are dead."""
     async with dht_server("--nodes", "100", "--dead", "0.2", "--delay-ms", "80") as dht:
         yield dht
 
@@ -59,7 +59,7 @@ def port(host: Sidecar) -> int:
 
 
 def key(topic_id: str, secret: bytes | None = None) -> Target:
-    """What members announce now; a test that runs across an epoch's border may look for the wrong one."""
+    """Return the key under which members announce now; it may be wrong at the border of an epoch."""
     return announce_key(TopicId.from_hex(topic_id), secret, int(time.time() // EPOCH_S))
 
 
@@ -70,7 +70,7 @@ async def join_all(hosts: list[Sidecar], topic: str, **more: object) -> str:
 
 
 class Silent:
-    """A socket that hears everything and says nothing."""
+    """A socket that receives everything and never answers."""
 
     def __init__(self) -> None:
         self._udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -91,7 +91,7 @@ class Silent:
 
     @property
     def heard(self) -> list[int]:
-        """The senders' ports of all datagrams so far."""
+        """Return the sender's port of every received datagram."""
         with suppress(BlockingIOError):
             while True:
                 self._heard.append(self._udp.recvfrom(2048)[1][1])
@@ -101,13 +101,13 @@ class Silent:
         return {port(host) for host in hosts} <= set(self.heard)
 
 
-# --- (a) two strangers ---------------------------------------------------------------------------------
+# --- (a) two new peers --------------------------------------------------------------------------------------
 
 
 async def meeting_s(dht: RunningDht, profiles: Path) -> tuple[float, float]:
-    """Let two fresh profiles join one topic until each has the other as its neighbour.
+    """Let two new profiles join one topic until they are neighbors.
 
-    Returns the time since the joins, and since the start of the processes.
+    Returns the seconds since the joins and since the start of the processes.
     """
     started = time.monotonic()
     async with sidecar() as a, sidecar() as b:
@@ -146,12 +146,12 @@ async def test_two_strangers_meet(network: RunningDht, tmp_path: Path, record_pr
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 async def test_two_strangers_meet_among_500_nodes_20_times(tmp_path: Path, record_property: Record) -> None:
-    """The acceptance test J3 in numbers."""
+    """Acceptance test: the p95 over 20 runs must stay within the target."""
     async with dht_server("--nodes", "500", "--dead", "0.2", "--delay-ms", "80") as dht:
         await check_meetings(dht, 20, tmp_path, record_property)
 
 
-# --- (b) a secret --------------------------------------------------------------------------------------
+# --- (b) a secret -------------------------------------------------------------------------------------------
 
 
 async def test_only_who_knows_the_secret_is_met(rng: Random) -> None:
@@ -186,7 +186,7 @@ async def test_a_second_join_changes_the_secret_and_nothing_else(rng: Random) ->
         assert not joined["created"]
         await tap.until(lambda: tap.announces(me, after) >= 1)
         rounds = tap.rounds(me, before)
-        await a.call("topic.join", topic=topic)  # says nothing of rendezvous: it stays
+        await a.call("topic.join", topic=topic)  # without a rendezvous parameter, the setting stays
         await tap.until(lambda: tap.rounds(me, after) >= 2)
         assert tap.rounds(me, before) == rounds
         assert (await topic_info(a, topic_id))["neighbors"] == [b.endpoint_id]
@@ -195,7 +195,7 @@ async def test_a_second_join_changes_the_secret_and_nothing_else(rng: Random) ->
 
 
 async def test_a_remembered_topic_is_searched_again_with_its_secret(rng: Random, tmp_path: Path) -> None:
-    """After a restart, without any call."""
+    """The lookups start after a restart, without any call."""
     profile = str(tmp_path)
     async with tapped_dht(rng) as tap:
         config = private_dht(tap.address)
@@ -211,13 +211,13 @@ async def test_a_remembered_topic_is_searched_again_with_its_secret(rng: Random,
             assert answer["restored_topics"] == 2
             await tap.until(lambda: tap.announces(port(host), wanted) >= 1)
             await tap.until(lambda: tap.rounds(port(host), wanted) >= ROUNDS)
-            epoch = int(time.time() // EPOCH_S)  # near a border its neighbour counts as well
+            epoch = int(time.time() // EPOCH_S)  # near the border of an epoch the adjacent one counts as well
             topic = TopicId.from_hex(topic_id)
             assert tap.keys(port(host)) <= {announce_key(topic, b"secret", epoch + i) for i in (-1, 0, 1)}
 
 
 async def test_after_a_restart_no_bootstrap_node_is_needed(tmp_path: Path) -> None:
-    """The good nodes of the last run are asked, and the one name in the configuration is dead by then."""
+    """The sidecar uses the good nodes of its last run; the configured bootstrap node is dead by then."""
     profile, topic = str(tmp_path), name()
     async with dht_server("--nodes", "20") as network:
         async with dht_server("--bootstrap", network.addresses[0]) as entry:
@@ -235,11 +235,11 @@ async def test_after_a_restart_no_bootstrap_node_is_needed(tmp_path: Path) -> No
             await host.wait("topic.neighbor_up", endpoint_id=stranger.endpoint_id, timeout_s=30)
 
 
-# --- (c) clusters --------------------------------------------------------------------------------------
+# --- (c) clusters -------------------------------------------------------------------------------------------
 
 
 async def test_clusters_that_started_apart_merge(record_property: Record) -> None:
-    """Nobody joins anew, nobody is told: the DHT becomes reachable, and that is all."""
+    """The DHT becomes reachable; no peer joins again or gets an address."""
     with Silent() as unreachable:
         async with nodes(7, config=private_dht(unreachable.address)) as hosts:
             clusters = [hosts[:2], hosts[2:4], hosts[4:]]
@@ -264,7 +264,7 @@ async def test_clusters_that_started_apart_merge(record_property: Record) -> Non
 
 
 async def parts(hosts: list[Sidecar], topic_id: str) -> list[set[str]]:
-    """The connected components of the swarm."""
+    """Return the connected components of the swarm."""
     components: list[set[str]] = []
     for host in hosts:
         linked = {host.endpoint_id, *(await topic_info(host, topic_id))["neighbors"]}
@@ -278,11 +278,11 @@ async def is_one(hosts: list[Sidecar], topic_id: str) -> bool:
     return len(await parts(hosts, topic_id)) == 1
 
 
-# --- (d) leaving ---------------------------------------------------------------------------------------
+# --- (d) leaving --------------------------------------------------------------------------------------------
 
 
 async def test_who_leaves_is_silent_at_once(rng: Random) -> None:
-    """The record lapses after half an hour; nothing renews it."""
+    """The announcement expires after half an hour; nothing renews it."""
     async with tapped_dht(rng) as tap, nodes(1, config=private_dht(tap.address)) as (host,):
         left = await join_all([host], name())
         kept = await join_all([host], name())
@@ -290,13 +290,13 @@ async def test_who_leaves_is_silent_at_once(rng: Random) -> None:
         await tap.until(lambda: tap.announces(me, key(left)) >= 1 and tap.announces(me, key(kept)) >= 1)
         await host.call("topic.leave", topic_id=left)
         rounds = tap.rounds(me, key(kept))
-        await tap.until(lambda: tap.rounds(me, key(kept)) >= rounds + 1)  # what was on its way is here
+        await tap.until(lambda: tap.rounds(me, key(kept)) >= rounds + 1)  # pending queries have arrived
         before = tap.rounds(me, key(left)), tap.announces(me, key(left))
         await tap.until(lambda: tap.rounds(me, key(kept)) >= rounds + 4)
         assert (tap.rounds(me, key(left)), tap.announces(me, key(left))) == before
 
 
-# --- (e) switched off ----------------------------------------------------------------------------------
+# --- (e) switched off ---------------------------------------------------------------------------------------
 
 
 async def test_switched_off_means_no_datagram_at_all() -> None:
@@ -308,15 +308,16 @@ async def test_switched_off_means_no_datagram_at_all() -> None:
             await a.call("topic.join", topic_id=topic_id, bootstrap=[b.address])
             await a.wait("topic.neighbor_up", endpoint_id=b.endpoint_id)
         assert bootstrap.heard == []
-        async with nodes(1, config=private_dht(bootstrap.address)) as others:  # it would have been heard
+        # The socket does receive queries.
+        async with nodes(1, config=private_dht(bootstrap.address)) as others:
             await until(lambda: bootstrap.heard_all(others), "question")
 
 
-# --- (f) false candidates ------------------------------------------------------------------------------
+# --- (f) false candidates -----------------------------------------------------------------------------------
 
 
 async def test_false_candidates_are_harmless(rng: Random) -> None:
-    """Ports where nobody is, where nobody answers, and where somebody is who is no member of the topic."""
+    """The false ports are closed, silent, or belong to peers that are not members of the topic."""
     async with AsyncExitStack() as stack:
         tap = await stack.enter_async_context(tapped_dht(rng))
         a, b, stranger = await stack.enter_async_context(nodes(3, config=private_dht(tap.address)))
@@ -352,7 +353,7 @@ async def found(host: Sidecar, ports: set[int]) -> bool:
 
 
 def dead_ports(count: int) -> list[int]:
-    """Ports that were free a moment ago."""
+    """Return ports that were free a moment ago."""
     sockets = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(count)]
     for udp in sockets:
         udp.bind(("127.0.0.1", 0))
@@ -364,7 +365,7 @@ def dead_ports(count: int) -> list[int]:
 
 @asynccontextmanager
 async def iroh_wheel() -> AsyncIterator[int]:
-    """A real iroh endpoint that speaks our ALPN and knows no topic; yields its port."""
+    """Run a real iroh endpoint that speaks our ALPN but has joined no topic; yields its port."""
     program = ROOT / "tests/peers/iroh_wheel.py"
     process = await anyio.open_process([sys.executable, str(program), "/iroh-gossip/1"], stderr=None)
     assert process.stdout is not None
@@ -378,11 +379,11 @@ async def iroh_wheel() -> AsyncIterator[int]:
             await process.aclose()
 
 
-# --- (g) one socket for both ---------------------------------------------------------------------------
+# --- (g) one socket for both protocols ----------------------------------------------------------------------
 
 
 async def test_a_flood_of_krpc_does_not_stop_the_topic(rng: Random) -> None:
-    """Both protocols come in on one socket; 2,000 questions a second to each."""
+    """KRPC and QUIC share one socket; each sidecar gets 2,000 KRPC queries a second."""
     serving = {**LOOPBACK, "dht": {"bootstrap_nodes": [], "mode": "server"}}
     async with nodes(2, config=serving) as (a, b), anyio.create_task_group() as tasks:
         topic_id = await join_all([a], name())

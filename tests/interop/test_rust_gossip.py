@@ -1,4 +1,4 @@
-"""The frozen sidecar and a real Rust iroh-gossip node in one topic: the sentence this project exists for."""
+"""The frozen sidecar and a real Rust iroh-gossip node in one topic: the main purpose of this project."""
 
 from collections import Counter
 from contextlib import AsyncExitStack
@@ -22,7 +22,7 @@ def anyio_backend() -> str:
 
 
 async def meet(dialer: Sidecar | RustPeer, listener: Sidecar | RustPeer, topic: str = TOPIC) -> None:
-    """Join both; `dialer` is given the other's address."""
+    """Let both join the topic; `dialer` gets the other's address."""
     await listener.join(topic) if isinstance(listener, Sidecar) else await listener.join(topic, [])
     if isinstance(dialer, Sidecar):
         await dialer.join(topic, listener.address)
@@ -36,10 +36,11 @@ async def meet(dialer: Sidecar | RustPeer, listener: Sidecar | RustPeer, topic: 
 @pytest.mark.parametrize("dialer", ["sidecar", "rust"])
 @pytest.mark.parametrize("size", [1, 200, MAX_PAYLOAD])
 async def test_a_thousand_messages_each_way(dialer: str, size: int) -> None:
-    """Every byte equal, none lost, none doubled, whoever dialled."""
+    """All messages arrive unchanged and exactly once, whichever side dialled."""
     async with rust_peer() as rust, node(frozen=True) as ours:
         await meet(*((ours, rust) if dialer == "sidecar" else (rust, ours)))
-        # One byte has 256 values and gossip delivers equal contents once in 90 s: fewer, all different.
+        # There are only 256 contents of one byte, and gossip delivers identical contents once in 90 s: send
+        # fewer.
         count = COUNT if size > 1 else 256
         if size == 1:
             theirs = [bytes([value]) for value in range(count)]
@@ -52,7 +53,7 @@ async def test_a_thousand_messages_each_way(dialer: str, size: int) -> None:
 
         mine = theirs if size == 1 else payloads(8, count, size)
         if size == 1:
-            # What it has published itself a Rust node takes for seen: a second topic keeps the bytes fresh.
+            # A Rust node treats its own messages as already seen, so the way back uses a second topic.
             topic = "5b" * 32
             await meet(ours, rust, topic)
         else:
@@ -81,7 +82,7 @@ async def test_one_byte_beyond_the_maximum_is_refused_with_the_limit_and_nothing
 
 
 async def test_a_rust_node_reads_past_the_trees_of_sidecars() -> None:
-    """What three sidecars tell each other behind a message is nothing to a Rust node: it gets all, once."""
+    """Sidecars append spanning tree data to messages; a Rust node ignores it and gets every message once."""
     async with AsyncExitStack() as stack:
         rust = await stack.enter_async_context(rust_peer())
         hosts = [await stack.enter_async_context(node(frozen=True)) for _ in range(3)]
@@ -103,7 +104,7 @@ async def test_a_rust_node_reads_past_the_trees_of_sidecars() -> None:
 
 
 async def test_three_rust_nodes_and_three_sidecars_share_a_topic() -> None:
-    """Everybody publishes, everybody else hears everything exactly once."""
+    """All six publish; each receives every message of the others exactly once."""
     async with AsyncExitStack() as stack:
         rusts = [await stack.enter_async_context(rust_peer()) for _ in range(3)]
         ours = [await stack.enter_async_context(node(frozen=True)) for _ in range(3)]
@@ -134,7 +135,7 @@ async def test_three_rust_nodes_and_three_sidecars_share_a_topic() -> None:
 
 
 async def test_a_rust_node_leaves_returns_and_is_killed() -> None:
-    """Each end is seen for what it is, and the topic finds its way back when the node does."""
+    """Each departure is reported with its reason, and the topic recovers when the node returns."""
     secret = "11" * 32
     async with node(frozen=True) as ours:
         await ours.join(TOPIC)
@@ -147,11 +148,11 @@ async def test_a_rust_node_leaves_returns_and_is_killed() -> None:
             await ours.wait("topic.state", state="isolated")
             await rust.join(TOPIC, [ours.address])
             await ours.wait("topic.neighbor_up", endpoint_id=rust.endpoint_id)
-            await rust.wait("neighbor_up")  # upstream loses silently what it publishes before
+            await rust.wait("neighbor_up")  # iroh-gossip silently drops messages published before this
             await rust.publish(TOPIC, b"back again")
             assert (await ours.wait_messages(TOPIC, 1)) == [b"back again"]
             rust.process.kill()
-            # QUIC notices silence after its idle time (15 s dead_after of the contract, plus a heartbeat).
+            # QUIC notices silence after its idle timeout: 15 s plus one keep-alive interval.
             await ours.wait("topic.neighbor_down", 40, endpoint_id=rust.endpoint_id, reason="connection_lost")
             await ours.wait("peer.state", endpoint_id=rust.endpoint_id, state="disconnected")
         async with rust_peer(secret_hex=secret) as again:

@@ -1,4 +1,4 @@
-"""Real Rust peers among themselves: the harness must be trusted before the sidecar is blamed."""
+"""Real Rust peers without a sidecar, to verify the test harness itself."""
 
 from contextlib import AsyncExitStack
 
@@ -14,7 +14,7 @@ OTHER_TOPIC = "a5" * 32
 
 @pytest.fixture(params=["asyncio", "trio"])
 def anyio_backend(request: pytest.FixtureRequest) -> str:
-    """The harness must work on both: interop tests of the services may run on either."""
+    """The harness must work on both backends, because interop tests of the services use either."""
     return str(request.param)
 
 
@@ -65,7 +65,10 @@ async def test_a_paced_bulk_arrives_in_order_and_equals_what_python_computes() -
 
 
 async def test_the_size_limit_counts_the_frame_and_a_message_above_it_silences_the_sender() -> None:
-    """4096 leaves 4057 for the content; 4058 "succeeds" and nothing gets out any more, silently (U1)."""
+    """A frame of 4096 bytes leaves 4057 for the content.
+
+    Publishing 4058 "succeeds", but from then on the node sends nothing, without an error.
+    """
     async with rust_peer() as a, rust_peer() as b:
         await meet(a, b)
         await a.publish_many(TOPIC, 1, 4057)

@@ -1,7 +1,8 @@
-"""Scheme tracker and the crate distributed-topic-tracker in one private DHT: who reads whose records.
+"""Scheme tracker and the crate distributed-topic-tracker read each other's records in a private DHT.
 
-The DHT is three nodes of crate mainline on loopback addresses of their own; the crate takes the first one for
-the public bootstrap hosts. Records hold ids only, so each test says which side knows the other's address.
+The DHT is three nodes of the crate mainline, each on its own loopback address; the crate uses the first one
+in place of the public bootstrap hosts. Records contain only ids, so each test decides which side knows the
+other's address.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(150)]
 
 SECRET = "shared secret"
 MEETING_S = 120.0
-FOUND_S = 60.0  # a first DHT look-up of the crate may take 10 s, and it retries
+FOUND_S = 60.0  # a first DHT lookup of the crate may take 10 s, and it retries
 
 
 def secret_b64(secret: str = SECRET) -> str:
@@ -44,9 +45,9 @@ def topic() -> str:
 
 @pytest.fixture
 async def dht() -> AsyncIterator[str]:
-    """Yield the IP of the first node, which listens at port 6881."""
+    """Yield the IP address of the first node, which listens at port 6881."""
     rng = SystemRandom()
-    # Look-ups of ours count datagrams per IP address: every node has one of its own.
+    # Our lookups limit datagrams per IP address, so every node has its own.
     hosts = [f"127.{rng.randrange(1, 255)}.{rng.randrange(256)}.{rng.randrange(1, 255)}" for _ in range(3)]
     first, *others = (f"{host}:6881" for host in hosts)
     async with AsyncExitStack() as stack:
@@ -70,7 +71,7 @@ async def join(ours: Sidecar, topic: str, secret: str = SECRET) -> str:
 
 
 async def records(rust: RustPeer, topic: str, within_s: float = FOUND_S) -> list[dict[str, Any]]:
-    """Let the crate read this minute and the last one until it finds something."""
+    """Let the crate read the slots of this minute and the last one until it finds a record."""
     with anyio.fail_after(within_s):
         while True:
             minute = int(time.time() // 60)
@@ -82,14 +83,14 @@ async def records(rust: RustPeer, topic: str, within_s: float = FOUND_S) -> list
 
 
 async def know_address(ours: Sidecar, rust: RustPeer) -> None:
-    """Let us remember, from a connection that is over, where the crate's node is."""
+    """Make the sidecar remember the address of the crate's node from a closed connection."""
     await ours.call("peer.connect", peer=rust.address)
     await ours.call("peer.disconnect", endpoint_id=rust.endpoint_id, forget=False)
     await ours.wait("peer.state", endpoint_id=rust.endpoint_id, state="disconnected")
 
 
 async def slots_are_read(ours: Sidecar, within_s: float = FOUND_S) -> None:
-    """Return when our second look at the topic's two slots began: the first one is over."""
+    """Wait until our second lookup of the topic's two slots has started: the first one is finished then."""
     with anyio.fail_after(within_s):
         while True:
             if (await ours.call("metrics.get"))["rendezvous"]["lookups"] > 2:
@@ -135,7 +136,7 @@ async def test_the_crate_reads_our_record_from_the_dht(dht: str, topic: str) -> 
 
 
 async def test_the_crate_finds_us_and_dials(dht: str, topic: str) -> None:
-    """Only the crate's side knows where the other is."""
+    """Only the crate's side knows the other's address."""
     async with tracker_node(dht=dht) as rust, node(config=dht_config(dht)) as ours:
         await rust.command("add_address", peer=ours.address)
         topic_id = await join(ours, topic)
@@ -147,7 +148,7 @@ async def test_the_crate_finds_us_and_dials(dht: str, topic: str) -> None:
 
 
 async def test_we_find_the_crate_and_dial(dht: str, topic: str) -> None:
-    """Only our side knows where the other is, from an earlier connection."""
+    """Only our side knows the other's address, from an earlier connection."""
     async with tracker_node(dht=dht) as rust, node(config=dht_config(dht)) as ours:
         await know_address(ours, rust)
         await rust.command("track", topic=topic, secret=SECRET)
@@ -159,7 +160,7 @@ async def test_we_find_the_crate_and_dial(dht: str, topic: str) -> None:
 
 
 async def test_another_secret_keeps_us_apart(dht: str, topic: str) -> None:
-    """It reads the same slots, and can open nothing there."""
+    """The sidecar reads the same slots but cannot decrypt the records there."""
     config = dht_config(dht)
     async with tracker_node(dht=dht) as rust, node(config=config) as friend, node(config=config) as ours:
         for host in (friend, ours):
@@ -168,20 +169,21 @@ async def test_another_secret_keeps_us_apart(dht: str, topic: str) -> None:
         await rust.command("track", topic=topic, secret=SECRET)
         await join(friend, topic)
         await friend.wait("topic.neighbor_up", FOUND_S, endpoint_id=rust.endpoint_id)
-        # Only now: every secret writes to the same slots, and a node of the DHT keeps one record of each.
+        # Join only now: all secrets write to the same slots, and a DHT node keeps one record per slot.
         await join(ours, topic, "another secret")
         await slots_are_read(ours)
         assert not rust.seen("neighbor_up", peer=ours.endpoint_id)
         assert not [event for event in ours.events if event["type"] == "discovery.peer_found"]
 
 
-# --- J3: nothing but the topic's name ------------------------------------------------------------------
+# --- no other information than the topic's name -------------------------------------------------------------
 
 
 async def meeting_s(dht: RunningDht) -> float:
-    """From the joins of two strangers, one of each kind, until each has the other as its neighbour.
+    """Return the seconds from the joins of a sidecar and a crate's node until they are neighbors.
 
-    The slot of the minute tells the ids, the records of iroh's DHT address lookup where they are.
+    The slot of the current minute contains the ids; the records of iroh's DHT address lookup contain the
+    addresses.
     """
     topic = f"strangers {os.urandom(8).hex()}"
     config = {**dht.config, "rendezvous": {"schemes": ["tracker"]}}
@@ -206,7 +208,10 @@ async def meeting_s(dht: RunningDht) -> float:
 async def test_strangers_of_two_kinds_meet(
     nodes: int, runs: int, record_property: Callable[[str, object], None]
 ) -> None:
-    """A fifth of the DHT is dead, everybody 80 ms away. The crate asks bootstrap hosts at port 6881 only."""
+    """A fifth of the DHT is dead, the delay is 80 ms.
+
+    The crate contacts bootstrap hosts at port 6881 only.
+    """
     options = ("--bind", "127.0.0.1:6881", "--nodes", str(nodes), "--dead", "0.2", "--delay-ms", "80")
     async with dht_server(*options) as dht:
         taken = sorted([await meeting_s(dht) for _ in range(runs)])

@@ -1,1 +1,1 @@
-"""Hosts as network namespaces, joined by links with delay, loss and cuts. Knows nothing of sidecars."""
+"""Hosts as network namespaces, joined by links with delay, loss and cuts; independent of sidecars."""

@@ -1,5 +1,5 @@
 #!/bin/sh
-# fetch_debian.sh FOLDER: unpack Debian's miniupnpd and nft there, nothing is installed. Prints why when it cannot.
+# fetch_debian.sh FOLDER: unpack Debian's miniupnpd and nft there without installing. Prints the reason of a failure.
 set -eu
 folder=$1
 packages="miniupnpd-nftables nftables libnftables1 libnftnl11 libmnl0 libjansson4 libedit2 libbsd0 libmd0 libgmp10 libxtables12"

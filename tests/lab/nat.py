@@ -1,6 +1,6 @@
-"""The address translation of a router with one computer behind it, in the kinds that RFC 4787 tells apart.
+"""Address translation of a router with one host behind it, for the NAT types of RFC 4787.
 
-UDP and TCP over IPv4; anything else is lost there. Mappings do not expire.
+UDP and TCP over IPv4; other packets are dropped. Mappings do not expire.
 """
 
 import random
@@ -8,20 +8,20 @@ from collections.abc import Iterator
 
 KINDS = ("none", "home", "symmetric", "cone")
 TCP, UDP = 6, 17
-CHECKSUM = {TCP: 16, UDP: 6}  # where it stands in each header
+CHECKSUM = {TCP: 16, UDP: 6}  # offset in each header
 FIRST_PORT, PORTS = 1_024, 1 << 16
 
 
 def is_passable(one: str, other: str) -> bool:
-    """Say whether a direct way can be made between two kinds: the oracle of trust.md section 3.2."""
+    """Say whether hole punching works between two NAT types."""
     return "symmetric" not in (one, other) or not {"none", "cone"}.isdisjoint((one, other))
 
 
 class Nat:
-    """``out`` and ``into`` return the packet as the other side sees it, or None when it goes no further.
+    """``out`` and ``into`` return the translated packet, or None when it is dropped.
 
-    home: one port for everybody, and an answer only from where something was sent, as most routers do it.
-    cone: one port, and everybody may send there. symmetric: another port for every address that is sent to.
+    home: one port for all destinations, and only hosts that were sent to may answer; the usual type. cone:
+    one port, and any host may send there. symmetric: another port for every destination address.
     """
 
     def __init__(self, kind: str, inner: bytes, outer: bytes, rng: random.Random) -> None:
@@ -31,12 +31,12 @@ class Nat:
         self._rng = rng
         self._ports: dict[
             tuple[int, bytes, bytes], int
-        ] = {}  # by protocol, inner port and, symmetric, target
+        ] = {}  # by protocol, inner port and, if symmetric, destination
         self._owners: dict[tuple[int, int], bytes] = {}  # the inner port, by protocol and outer port
-        self._sent: set[tuple[int, int, bytes]] = set()  # protocol, outer port, and where something went
+        self._sent: set[tuple[int, int, bytes]] = set()  # protocol, outer port, and destination
 
     def out(self, packet: bytes) -> bytes | None:
-        """Translate what the computer sends."""
+        """Translate a packet from the host."""
         protocol, start = packet[9], 4 * (packet[0] & 15)
         if packet[0] >> 4 != 4 or protocol not in CHECKSUM:
             return None
@@ -52,7 +52,7 @@ class Nat:
         return _rewritten(packet, 12, self._outer, start, port.to_bytes(2, "big"))
 
     def into(self, packet: bytes) -> bytes | None:
-        """Translate what comes for the computer."""
+        """Translate a packet for the host."""
         protocol, start = packet[9], 4 * (packet[0] & 15)
         if packet[0] >> 4 != 4 or protocol not in CHECKSUM:
             return None
@@ -71,14 +71,14 @@ class Nat:
 
 
 def _rewritten(packet: bytes, address_at: int, address: bytes, port_at: int, port: bytes) -> bytes:
-    """Return the packet with another address and port, and with checksums that fit (RFC 1624)."""
+    """Return the packet with another address and port, and with updated checksums (RFC 1624)."""
     new = bytearray(packet)
     new[address_at : address_at + 4], new[port_at : port_at + 2] = address, port
     start = 4 * (packet[0] & 15)
     old_address, old_port = packet[address_at : address_at + 4], packet[port_at : port_at + 2]
     _adjust(new, 10, old_address, address)
     at = start + CHECKSUM[packet[9]]
-    if packet[9] == TCP or packet[at : at + 2] != b"\0\0":  # UDP may go without
+    if packet[9] == TCP or packet[at : at + 2] != b"\0\0":  # the UDP checksum is optional
         _adjust(new, at, old_address + old_port, address + port)
     return bytes(new)
 

@@ -1,11 +1,11 @@
-"""A small internet of one's own. Needs root and Linux.
+"""A small emulated internet of hosts in network namespaces. Needs root and Linux.
 
     with lab(delay_s=0.04, loss=0.01) as net:
         a, b = net.host(), net.host()
         async with node(prefix=a.prefix, config=a.config) as one: ...
         net.cut([a])
 
-No packet leaves it, and nothing of it is left, however the test ends.
+No packet leaves it, and everything is removed however the test ends.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ needs_lab = pytest.mark.skipif(not CAN_RUN, reason="network namespaces need Linu
 
 @dataclass(eq=False)
 class Host:
-    """A computer with one network card, a default route and no name server."""
+    """A host with one network card, a default route and no name server."""
 
     number: int
     name: str
     address: str
-    public: str  # the same, or the address of the router that it is behind
+    public: str  # the same, or the address of its router
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """What to put before a command so that it runs here."""
+        """Return the command prefix that runs a program on this host."""
         return ("ip", "netns", "exec", self.name)
 
     @property
@@ -48,7 +48,7 @@ class Host:
         return f"fd00:201::{self.number:x}:1"
 
     def udp(self, port: int = 0, *, is_v6: bool = False) -> socket.socket:
-        """Return a socket of this host, bound and not blocking; for what needs no program."""
+        """Return a bound, non-blocking socket of this host, for tests that need no separate process."""
         with inside(self.name):
             family = socket.AF_INET6 if is_v6 else socket.AF_INET
             made = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
@@ -56,7 +56,7 @@ class Host:
         return made
 
     def move(self) -> str:
-        """Lose the IPv4 address, get another one, as a laptop that changes its Wi-Fi; return the new one."""
+        """Replace the IPv4 address, like a laptop that changes its Wi-Fi; return the new one."""
         old, last = self.address, int(self.address.rpartition(".")[2])
         self.address = self.public = f"{old.rpartition('.')[0]}.{last + 1}"
         self.ip(
@@ -67,17 +67,17 @@ class Host:
         return self.address
 
     def read(self, path: str) -> str:
-        """Return what a file of the system says here, as those in /sys/class/net."""
+        """Return the content of a system file as seen on this host, such as those in /sys/class/net."""
         return subprocess.run([*self.prefix, "cat", path], check=True, capture_output=True, text=True).stdout
 
     def ip(self, *commands: str) -> None:
-        """Run commands of the program ``ip`` here."""
+        """Run commands of the program ``ip`` on this host."""
         lines = "\n".join(commands) + "\n"
         subprocess.run(["ip", "-n", self.name, "-batch", "-"], input=lines, text=True, check=True)
 
 
 class Lab:
-    """Makes hosts and rules the way between them. Delay and loss are per direction."""
+    """Creates hosts and controls the paths between them. Delay and loss are per direction."""
 
     def __init__(self, wire: subprocess.Popen[str], network: str) -> None:
         self._wire = wire
@@ -86,9 +86,9 @@ class Lab:
         self._networks = 0
 
     def host(self, networks: int = 1, *, nat: str = "none") -> Host:
-        """Add a host, or one that stands for a crowd: it has every address of the /24s after its own, too.
+        """Add a host, or one that stands for many: it also has every address of the following /24s.
 
-        ``nat`` puts a router before it, of a kind of ``lab.nat``.
+        ``nat`` puts a router in front of it, of a type of ``lab.nat``.
         """
         name, number = self._tell("host", networks, nat), self._networks + 1
         self._networks += networks
@@ -101,11 +101,11 @@ class Lab:
         self._tell("link", delay_s, loss)
 
     def far(self, host: Host, *, delay_s: float) -> None:
-        """Let every packet from or to a host take longer by so much."""
+        """Add a delay to every packet from or to a host."""
         self._tell("far", host.number, delay_s)
 
     def cut(self, *sides: Sequence[Host]) -> None:
-        """Let hosts reach only those on the same side; hosts on none are together."""
+        """Let hosts reach only those on the same side; hosts that are not listed form one side."""
         self._tell("sides", *([host.number for host in side] for side in sides))
 
     def heal(self) -> None:
@@ -113,23 +113,23 @@ class Lab:
         self.cut()
 
     def thin(self, host: Host, bytes_per_s: float) -> None:
-        """Let a host send only so much; more waits for up to 2 s, then it is lost."""
+        """Limit a host's send rate; excess packets wait for up to 2 s, then they are dropped."""
         self._tell("thin", host.number, bytes_per_s)
 
     def multicast(self, is_on: bool) -> None:
-        """Let the hosts hear each other's multicasts, or not, as many a Wi-Fi does."""
+        """Switch multicast between the hosts on or off; many Wi-Fi networks block it."""
         self._tell("multicast", is_on)
 
     def udp(self, is_on: bool, *, after: int = 0, rejects: bool = False) -> None:
-        """Let UDP through, or lose it ``after`` some more datagrams, as firewalls of companies do.
+        """Allow UDP, or drop it ``after`` some more datagrams, as company firewalls do.
 
-        ``rejects``: the sender is told so by ICMP; else it hears nothing.
+        ``rejects``: the sender gets an ICMP error; otherwise nothing.
         """
         self._tell("udp", is_on, after, rejects)
 
     @property
     def carried(self) -> int:
-        """Packets delivered so far."""
+        """Return the number of packets delivered so far."""
         return int(self._tell("carried"))
 
     def _tell(self, command: str, *arguments: Any) -> Any:
@@ -142,10 +142,10 @@ class Lab:
 
 @contextmanager
 def lab(*, delay_s: float = 0.0, loss: float = 0.0, seed: int = 1, network: str = "10.201") -> Iterator[Lab]:
-    """Start an internet without hosts. Its addresses are private ones unless ``network`` is another /16."""
+    """Start a network without hosts. Its addresses are private ones unless ``network`` is another /16."""
     program = [sys.executable, "-m", "lab.wire", f"lab{os.getpid()}", str(seed), network]
     pipe, home = subprocess.PIPE, Path(__file__).parents[1]
     with subprocess.Popen(program, stdin=pipe, stdout=pipe, text=True, cwd=home) as wire:
-        net = Lab(wire, network)  # leaving the block closes stdin: the wire removes the hosts and ends
+        net = Lab(wire, network)  # leaving the block closes stdin: the wire then removes the hosts and ends
         net.link(delay_s=delay_s, loss=loss)
         yield net

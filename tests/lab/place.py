@@ -1,4 +1,4 @@
-"""A computer in a network namespace, by its name and address."""
+"""A host in a network namespace, described by its name and address."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Place:
-    """What is needed to run something there."""
+    """The data needed to run a program on that host."""
 
     name: str
     address: str
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """What to put before a command so that it runs here."""
+        """Return the command prefix that runs a program on this host."""
         return ("ip", "netns", "exec", self.name)

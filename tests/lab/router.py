@@ -1,11 +1,11 @@
-"""A home behind a real router: Debian's miniupnpd and nftables between a private network and a public one.
+"""A home network behind a real router: Debian's miniupnpd and nftables.
 
     with home(pcp=True) as net:
         async with node(prefix=net.inside.prefix) as one: ...
         net.ports()
 
-All of it lives in network namespaces of its own: the public addresses are nobody's here. Needs root, Linux,
-and what `make` unpacks from Debian's packages.
+The private and the public network are separate network namespaces, so the public addresses belong to no real
+host. Needs root, Linux, and the Debian packages that `make` unpacks.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from lab.place import Place
 DEBIAN = Path(__file__).parents[2] / ".cache" / "debian"
 NFT, DAEMON = (DEBIAN / "usr" / "sbin" / name for name in ("nft", "miniupnpd"))
 LAN, HOME = "192.168.77.1", "192.168.77.2"
-WAN, WORLD = "45.9.9.1", "45.9.9.2"  # miniupnpd maps no ports on addresses that are not public
+WAN, WORLD = "45.9.9.1", "45.9.9.2"  # miniupnpd maps no ports when its own address is private
 
 needs_router = pytest.mark.skipif(
     not (CAN_RUN and DAEMON.exists()), reason="needs Linux, root and Debian's miniupnpd (make fetches it)"
@@ -67,7 +67,7 @@ deny 0-65535 0.0.0.0/0 0-65535
 
 @dataclass
 class Home:
-    """One computer ``inside``, the ``router``, and one ``outside``."""
+    """One host ``inside``, the ``router``, and one host ``outside``."""
 
     inside: Place
     router: Place
@@ -76,7 +76,7 @@ class Home:
     _daemon: subprocess.Popen[bytes] | None = field(default=None, init=False)
 
     def start(self, **settings: object) -> None:
-        """Let the router map ports, with more lines of its configuration; return when it does."""
+        """Start the router's port mapping with additional configuration lines; return when it is ready."""
         lines = "".join(f"{name}={value}\n" for name, value in settings.items())
         config = self.log.with_suffix(".conf")
         config.write_text(lines + SETTINGS)
@@ -92,14 +92,14 @@ class Home:
             time.sleep(0.01)
 
     def stop(self) -> None:
-        """Pull the plug: the router forgets nothing, and answers nobody."""
+        """Stop answering, as after a power failure; existing mappings stay."""
         if self._daemon:
             self._daemon.kill()
             self._daemon.wait()
             self._daemon = None
 
     def ports(self) -> dict[int, str]:
-        """Return the open UDP ports of the router, and where each leads to."""
+        """Return the open UDP ports of the router, and the destination of each."""
         listed = self._nft("-j", "list", "chain", "inet", "filter", "prerouting_miniupnpd")
         found = {}
         for entry in json.loads(listed)["nftables"]:
@@ -121,7 +121,7 @@ class Home:
 
 @contextmanager
 def home(**settings: object) -> Iterator[Home]:
-    """Build it and start the router."""
+    """Create the networks and start the router."""
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         names = [f"home{os.getpid()}-{part}" for part in ("in", "router", "out")]

@@ -1,4 +1,4 @@
-"""The lab itself: delay, loss, cuts and moves, as datagrams meet them."""
+"""The lab itself: delay, loss, cuts and address changes, measured with datagrams."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from lab.net import Host, Lab, lab, needs_lab
 pytestmark = [pytest.mark.net, needs_lab]
 
 DELAY_S = 0.02
-ARRIVAL_S = 1.0  # longest wait for a datagram; what never comes costs so much
+ARRIVAL_S = 1.0  # longest wait for a datagram; every lost one costs this time
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def test_delay_cuts_and_moves(net: Lab) -> None:
 
 
 def test_loss(net: Lab) -> None:
-    """Four fifths of 200 datagrams, within six standard deviations."""
+    """Four fifths of 200 datagrams arrive, within six standard deviations."""
     a, b = net.host(), net.host()
     net.link(delay_s=0, loss=0.2)
     with a.udp() as out, b.udp() as into:
@@ -67,7 +67,7 @@ def test_loss(net: Lab) -> None:
 
 
 def reply(net: Lab, inner: Host, outer: Host, other: Host) -> tuple[int | None, int | None, bool, bool]:
-    """Write from behind a router to two hosts; return the ports they see, and who may answer."""
+    """Send from behind a router to two hosts; return the ports they see, and which of them can answer."""
     with (
         inner.udp() as ours,
         outer.udp(5000) as first,

@@ -1,11 +1,12 @@
-"""The wire of a lab: makes the hosts and carries packets between them, late or not at all.
+"""The wire of a lab: creates the hosts and carries packets between them, with delay and loss.
 
-A program of its own, so that a busy test delays no packet: one JSON command per line on stdin, one answer per
-line on stdout. When stdin ends, however the test did, the namespaces go. Linux, root, standard library only.
+A separate process, so that a busy test delays no packet: one JSON command per line on stdin, one response per
+line on stdout. When stdin ends, it removes the namespaces, however the test ended. Linux, root, standard
+library only.
 
-Packets to NET.n.x and fd00:201::n:x go to host ``n``: it may change its address at any time. A host with
-several networks stands for a crowd: programs there bind to any address of NET.n+1.x and so on. A host behind
-a router has 192.168.n.2 and IPv4 only; NET.n.1 is the router's. NET is 10.201 or another /16.
+Packets to NET.n.x and fd00:201::n:x go to host ``n``, so that it may change its address at any time. A host
+with several networks stands for many: programs there bind to any address of NET.n+1.x and so on. A host
+behind a router has 192.168.n.2 and IPv4 only; NET.n.1 is the router's. NET is 10.201 or another /16.
 """
 
 import ctypes
@@ -32,7 +33,7 @@ TUNSETIFF = 0x400454CA
 IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
 MAX_PACKET_BYTES = 65_535
 BATCH = 64
-MAX_QUEUE_S = 2.0  # of a thin card: as long as many a home router lets packets wait
+MAX_QUEUE_S = 2.0  # queue of a card with limited rate, as long as in many home routers
 DEVICE = "eth0"
 SETUP = """\
 link set lo up
@@ -51,7 +52,7 @@ route add default dev {device}
 
 
 class Wire:
-    """A delay and a loss per direction for all pairs, and who is far away or cut off from whom."""
+    """Delay and loss per direction for all pairs, additional delays of hosts, and cuts."""
 
     def __init__(self, prefix: str, seed: int, net: str) -> None:
         self._prefix = prefix
@@ -63,13 +64,13 @@ class Wire:
         self._fds: dict[int, int] = {}  # of the cards, by network; they count from 1
         self._cards: dict[int, None] = {}
         self._nats: dict[int, Nat] = {}  # by card
-        self._sides: dict[int, int] = {}  # of cards, while the net is cut; those on no side are together
+        self._sides: dict[int, int] = {}  # of cards, while the net is cut; unlisted ones form one side
         self._has_multicast = True
-        self._udp_left: float = math.inf  # datagrams that are let through
+        self._udp_left: float = math.inf  # datagrams that still pass
         self._rejects_udp = False
         self._delay_s = self._loss = 0.0
-        self._far: dict[int, float] = {}  # what every packet from or to a card takes longer
-        self._rates: dict[int, float] = {}  # bytes/s that a card may send, if it is thin
+        self._far: dict[int, float] = {}  # additional delay of packets from or to a card
+        self._rates: dict[int, float] = {}  # bytes/s that a card may send, if limited
         self._busy_until: dict[int, float] = {}
         self._under_way: list[tuple[float, int, int, bytes]] = []
         self._serial = 0
@@ -95,7 +96,7 @@ class Wire:
         for name in self._names:
             subprocess.run(["ip", "netns", "del", name], check=False)
 
-    # --- commands ----------------------------------------------------------------------------------------
+    # --- commands -------------------------------------------------------------------------------------------
 
     def _obey(self, data: bytes) -> bool:
         *lines, self._rest = (self._rest + data).split(b"\n")
@@ -145,14 +146,14 @@ class Wire:
     def do_carried(self) -> int:
         return self._carried
 
-    # --- packets -----------------------------------------------------------------------------------------
+    # --- packets --------------------------------------------------------------------------------------------
 
     def _take(self, source: int) -> None:
         arrival = time.monotonic() + self._delay_s
         for _ in range(BATCH):
             try:
                 packet = os.read(source, MAX_PACKET_BYTES)
-            except OSError:  # nothing more, or the device is down
+            except OSError:  # no further packet, or the device is down
                 return
             if nat := self._nats.get(source):
                 sent = nat.out(packet)
@@ -194,7 +195,7 @@ class Wire:
         return [self._fds[network]] if is_ours and network in self._fds else []
 
     def _reject(self, source: int, packet: bytes) -> None:
-        """Tell the sender of an IPv4 packet that it may not (RFC 792)."""
+        """Send an ICMP error for a rejected IPv4 packet (RFC 792)."""
         if not self._rejects_udp or packet[0] >> 4 != 4:
             return
         icmp = _summed(struct.pack("!BBHI", *FORBIDDEN, 0, 0) + packet[:28], 2)
@@ -220,7 +221,7 @@ class Wire:
 
 
 def _summed(data: bytes, at: int) -> bytes:
-    """Put the internet checksum (RFC 1071) into its place, where zeros are."""
+    """Write the internet checksum (RFC 1071) to its field, which must be zero."""
     total = sum(struct.unpack(f"!{len(data) // 2}H", data))
     total = (total & 0xFFFF) + (total >> 16)
     total += total >> 16
@@ -229,7 +230,7 @@ def _summed(data: bytes, at: int) -> bytes:
 
 @contextmanager
 def inside(namespace: str) -> Iterator[None]:
-    """Let this thread make sockets and devices of a host; they work from outside, too."""
+    """Let this thread create sockets and devices of a host; they can be used from outside, too."""
     libc = ctypes.CDLL(None, use_errno=True)  # os.setns exists from Python 3.12 on
     with open("/proc/thread-self/ns/net") as home, open(f"/run/netns/{namespace}") as there:
         if libc.setns(there.fileno(), CLONE_NEWNET):

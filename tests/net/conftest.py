@@ -1,4 +1,4 @@
-"""Drivers run on every loop that they may meet: asyncio, uvloop where it exists, and trio."""
+"""Tests of drivers run on every supported event loop: asyncio, uvloop where it exists, and trio."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A certificate for `localhost` that is its own authority, with its key."""
+    """Create a self-signed certificate for `localhost`, with its key."""
     path = tmp_path_factory.mktemp("tls") / "both.pem"
     options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=localhost"
     alternative = ["-addext", "subjectAltName=DNS:localhost"]
@@ -40,10 +40,10 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def trusted(certificate: Path, monkeypatch: pytest.MonkeyPatch) -> ssl.SSLContext:
-    """The server's context; the system trusts its certificate while the test runs."""
+    """Return the server's TLS context; the system trusts its certificate during the test."""
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     http.load_client.cache_clear()
-    monkeypatch.setattr(http, "load_client", http.load_client.__wrapped__)  # and nobody remembers it
+    monkeypatch.setattr(http, "load_client", http.load_client.__wrapped__)  # without the cached context
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate)
     return context

@@ -1,4 +1,4 @@
-"""Moments for timers: never early, at most a millisecond late, and such that uvloop meets them exactly."""
+"""Rounded deadlines: never early, at most a millisecond late, and exact on uvloop."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_what_never_comes_stays_so() -> None:
 
 
 def test_a_whole_millisecond_is_never_before_its_moment() -> None:
-    """Else a virtual clock stands still for ever at a deadline that has not come."""
+    """Otherwise a virtual clock would stop at a deadline that has not been reached."""
     for ms in range(1, 20_000):
         moment = nextafter(ms / 1000, inf)
         assert moment <= whole_ms(moment) < moment + 0.0011

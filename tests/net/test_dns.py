@@ -1,8 +1,9 @@
-"""The DNS client against servers that answer as scripted; the real ones are in tests/interop."""
+"""The DNS client against servers with scripted responses; tests/interop uses real ones."""
 
 from __future__ import annotations
 
 import socket
+import struct
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -28,7 +29,7 @@ from kukuri_sidecar.proto.tally import Tally
 pytestmark = pytest.mark.anyio
 
 NAME = "_iroh.key.example"
-TIMEOUT_S = 20.0  # far above what a busy machine needs; only tests of silence wait for one
+TIMEOUT_S = 20.0  # far more than a busy machine needs; only tests of silent servers wait that long
 
 Answer = Callable[[dns.message.Message, bool], bytes | list[bytes] | None]
 
@@ -39,7 +40,7 @@ def anyio_backend() -> str:
 
 
 class Server:
-    """A DNS server on loopback, UDP and TCP on one port; remembers how it was asked."""
+    """A DNS server on loopback, UDP and TCP on one port; records how it was queried."""
 
     def __init__(self, answer: Answer) -> None:
         self._answer = answer
@@ -47,6 +48,7 @@ class Server:
         self.ids: list[int] = []
         self.ports: list[int] = []
         self.address: Address = ("", 0)
+        self.is_rude = False  # resets TCP connections
 
     def reply(self, data: bytes, by_tcp: bool) -> list[bytes]:
         question = dns.message.from_wire(data)
@@ -64,6 +66,10 @@ class Server:
     async def by_tcp(self, stream: SocketStream) -> None:
         async with stream:
             data = await stream.receive()
+            if self.is_rude:
+                tcp = stream.extra(anyio.abc.SocketAttribute.raw_socket)
+                tcp.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                return
             for reply in self.reply(data[2:], True):
                 await stream.send(len(reply).to_bytes(2, "big") + reply)
 
@@ -132,7 +138,7 @@ async def test_a_truncated_answer_is_fetched_by_tcp() -> None:
 
 
 async def test_forged_answers_are_no_answers() -> None:
-    """Wrong id, wrong name, a question instead of an answer, garbage; then the true one."""
+    """A wrong id, a wrong name, a query instead of a response, garbage; then the valid response."""
 
     def answer(question: dns.message.Message, _: bool) -> list[bytes]:
         true = found(question)
@@ -159,14 +165,14 @@ async def test_a_server_that_fails_is_not_the_last_word() -> None:
 
 
 async def test_where_udp_is_dropped_tcp_is_tried() -> None:
-    """J8: a firewall that swallows UDP."""
+    """A firewall drops UDP silently."""
     async with serving(lambda question, by_tcp: found(question) if by_tcp else None) as server:
         assert await ask(server) == "addr=127.0.0.1:7"
         assert server.asked[-1] == "tcp"
 
 
 async def test_where_a_firewall_refuses_udp_tcp_is_taken_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """J8 (a): `send` fails with EPERM."""
+    """`send` fails with EPERM."""
 
     class Walled(socket.socket):
         def send(self, *_: object) -> int:
@@ -195,14 +201,33 @@ def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("hasty")
+async def test_windows_calls_a_refusal_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Windows(socket.socket):
+        def recv(self, *_: int) -> bytes:
+            raise ConnectionResetError(10054, "Eine vorhandene Verbindung wurde vom Remotehost geschlossen")
+
+    async with serving(lambda question, _: found(question)) as server:
+        monkeypatch.setattr(client.socket, "socket", Windows)
+        with pytest.raises(DnsFailure) as caught:
+            await ask(server)
+        assert caught.value.details["reason"] == "Connection refused"
+        monkeypatch.undo()
+
+
+@pytest.mark.usefixtures("hasty")
 async def test_failures_have_a_reason() -> None:
     async with serving(lambda question, _: refusing(question, dns.rcode.REFUSED)) as server:
         with pytest.raises(DnsFailure) as caught:
             await ask(server)
         assert caught.value.details == {"server": "127.0.0.1", "reason": "rcode 5"}
-    with pytest.raises(DnsFailure) as caught:  # nobody listens there any more
+    with pytest.raises(DnsFailure) as caught:  # the server has stopped
         await ask(server)
     assert caught.value.details == {"server": "127.0.0.1", "reason": "Connection refused"}
+    async with serving(lambda question, _: truncated(question)) as server:
+        server.is_rude = True
+        with pytest.raises(DnsFailure) as caught:
+            await ask(server)
+        assert caught.value.details == {"server": "127.0.0.1", "reason": "connection closed"}
     async with serving(lambda *_: None) as server:
         with pytest.raises(DnsFailure) as caught:
             await ask(server, timeout_s=0.05)
@@ -223,7 +248,7 @@ def test_name_servers_are_read_from_resolv_conf() -> None:
     assert name_servers(text) == ["10.0.0.1", "fe80::1%eth0"]
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="the registry names them there")
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no such file")
 @pytest.mark.parametrize("count", [MAX_SERVERS - 1, MAX_SERVERS, MAX_SERVERS + 1])
 def test_so_many_servers_are_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, count: int) -> None:
     hosts = [f"10.0.0.{number}" for number in range(count)]

@@ -23,7 +23,7 @@ def anyio_backend(virtual_backend: tuple[str, dict[str, object]]) -> tuple[str, 
 
 @pytest.fixture
 def resolver(monkeypatch: pytest.MonkeyPatch) -> Callable[[Answer], None]:
-    """Put a resolver in place of the system's."""
+    """Replace the system's resolver."""
     return lambda answer: monkeypatch.setattr(hosts, "_getaddrinfo", answer)
 
 
@@ -99,7 +99,7 @@ async def test_a_resolver_that_never_answers_costs_three_seconds(resolver: Calla
     "count", [MAX_ADDRESSES_PER_NAME - 1, MAX_ADDRESSES_PER_NAME, MAX_ADDRESSES_PER_NAME + 1]
 )
 async def test_a_name_has_a_most_of_addresses(resolver: Callable[[Answer], None], count: int) -> None:
-    """A zone file can hold thousands, each of which would be dialled."""
+    """A DNS zone may contain thousands, and each of them would be dialled."""
     addresses = [f"192.0.2.{number}" for number in range(1, count + 1)]
     resolver(_answering(*addresses))
     found = await resolve_host(HostPort("peer.example", 5))

@@ -1,4 +1,4 @@
-"""The HTTP client against our server and against scripted ones: bounds, proxies, certificates."""
+"""The HTTP client against our server and against scripted ones: limits, proxies, certificates."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Client = Callable[..., HttpClient]
 
 @pytest.fixture
 async def client() -> AsyncIterator[Client]:
-    """Make clients whose connections end with the test."""
+    """Create clients whose connections are closed at the end of the test."""
     clients: list[HttpClient] = []
 
     def make(url: str, proxy_url: str | None = None) -> HttpClient:
@@ -49,7 +49,7 @@ async def client() -> AsyncIterator[Client]:
 async def serving(
     handler: Callable[[HttpRequest], Awaitable[HttpReply]],
 ) -> AsyncIterator[str]:
-    """Our own server; yields its address."""
+    """Run our own server; yields its address."""
     server = HttpServer(LOCAL, handler, max_body_bytes=MAX_BODY_BYTES)
     address = await server.bind()
     async with anyio.create_task_group() as tasks:
@@ -81,7 +81,7 @@ async def test_one_connection_serves_several_questions(client: Client) -> None:
 
 @pytest.mark.parametrize("count", [MAX_CONNECTIONS - 1, MAX_CONNECTIONS, MAX_CONNECTIONS + 1])
 async def test_so_many_questions_at_a_time(client: Client, count: int) -> None:
-    """One more waits for a connection that has had its answer: no other is opened."""
+    """A further request waits for a free connection instead of opening a new one."""
     connections, asked, everybody = [], [], anyio.Event()
 
     async def talk(stream: SocketStream) -> None:
@@ -106,7 +106,7 @@ async def test_so_many_questions_at_a_time(client: Client, count: int) -> None:
 async def test_a_connection_that_leads_nowhere_any_more_is_replaced(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """J7: after a change of networks the old connection is silent, not closed."""
+    """After a change of networks the old connection is silent instead of closed."""
     monkeypatch.setattr(http, "REUSE_PATIENCE_S", 0.05)
     connections = []
 
@@ -157,7 +157,7 @@ async def test_what_is_no_http_is_an_unavailable_relay(client: Client, answer: b
         with pytest.raises(RelayUnavailable) as caught:
             await client(f"http://127.0.0.1:{port}").request("GET", "")
         assert caught.value.details["url"] == f"http://127.0.0.1:{port}"
-    with pytest.raises(RelayUnavailable):  # nobody listens there any more
+    with pytest.raises(RelayUnavailable):  # the server has stopped
         await client(f"http://127.0.0.1:{port}").request("GET", "")
 
 
@@ -183,7 +183,7 @@ async def no_content(stream: SocketStream) -> None:
 async def test_a_certificate_that_the_system_trusts_is_good(client: Client, trusted: ssl.SSLContext) -> None:
     async with scripted(no_content, trusted) as port:
         assert (await client(f"https://localhost:{port}").request("GET", "key")).status == 204
-        with pytest.raises(RelayUnavailable, match=r"(?i)certificate"):  # which is for another name
+        with pytest.raises(RelayUnavailable, match=r"(?i)certificate"):  # the certificate is for another name
             await client(f"https://127.0.0.1:{port}").request("GET", "key")
 
 
@@ -196,7 +196,7 @@ async def test_a_certificate_of_nobody_is_refused(client: Client, certificate: P
 
 
 async def test_https_goes_through_a_proxy_as_a_tunnel(client: Client, trusted: ssl.SSLContext) -> None:
-    """J8 (c): a company that lets nothing out but this."""
+    """A company network may allow only connections through its proxy."""
     asked = []
 
     async def tunnel(stream: SocketStream) -> None:

@@ -1,4 +1,4 @@
-"""The HTTP server against clients that do not play by the rules."""
+"""The HTTP server against clients that violate the protocol."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def serving(handler: Handler) -> AsyncIterator[SocketAddr]:
 
 @pytest.fixture
 async def address() -> AsyncIterator[SocketAddr]:
-    """Where a server answers with what it was asked for."""
+    """Run a server that answers with the request; yields its address."""
 
     async def answer(request: HttpRequest) -> HttpReply:
         return HttpReply(200, f"<{request.target} {len(request.body)}>".encode())
@@ -60,7 +60,7 @@ async def until(stream: SocketStream, end: bytes) -> bytes:
 
 
 async def rest(stream: SocketStream) -> bytes:
-    """All until the server closes."""
+    """Read until the server closes the connection."""
     received = b""
     with anyio.fail_after(20):
         async for data in stream:

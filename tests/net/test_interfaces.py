@@ -11,11 +11,11 @@ from kukuri_sidecar.net.interfaces import links, local_addresses
 
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> list[str | tuple[str, int, int]]:
-    """A machine with the addresses that the test puts into the list, each on an interface of its own."""
+    """A machine with the addresses that the test adds to the list, each on a separate interface."""
     addresses: list[str | tuple[str, int, int]] = []
 
     def adapters() -> list[SimpleNamespace]:
-        prefix = 24  # nothing here asks for the network
+        prefix = 24  # no test here uses the network
         return [
             SimpleNamespace(name=f"eth{n}", index=n, ips=[SimpleNamespace(ip=ip, network_prefix=prefix)])
             for n, ip in enumerate(addresses)
@@ -58,7 +58,7 @@ def test_a_scope_is_not_part_of_an_address(machine: list[object]) -> None:
 def test_an_address_that_shows_the_hardware_is_used_only_in_need(
     machine: list[object], others: list[str], is_shown: bool
 ) -> None:
-    """trust.md P2: SLAAC without privacy extensions puts the MAC address into the IPv6 address."""
+    """SLAAC without privacy extensions puts the MAC address, an identifier, into the IPv6 address."""
     hardware = "2001:db8::211:22ff:fe33:4455"
     machine += [(text, 0, 0) for text in (hardware, *others)]
     assert (hardware in local_addresses()) is is_shown

@@ -13,11 +13,11 @@ pytestmark = pytest.mark.anyio
 
 @pytest.fixture
 def anyio_backend(virtual_backend: tuple[str, dict[str, object]]) -> tuple[str, dict[str, object]]:
-    """Sleep costs no time here, and there is no socket."""
+    """Virtual time; the tests need no socket."""
     return virtual_backend
 
 
-# What Linux 6.18 said while `ip` did these things in a namespace; interface 3 is eth.
+# Recorded on Linux 6.18 while `ip` made these changes in a namespace; interface 3 is eth.
 DUMPED_ROUTE = (
     "3400000018000200010000008749000002000000fe0300010000000008000f00fe000000080005000a00000108000400"
 )
@@ -49,11 +49,11 @@ def said(routes: DefaultRoutes, *messages: str) -> set[Change]:
 @pytest.mark.skipif(sys.byteorder != "little", reason="recorded on a little-endian machine")
 def test_what_the_kernel_says() -> None:
     routes = DefaultRoutes()
-    assert said(routes, DUMPED_ROUTE + "03000000", END_OF_DUMP) == set()  # what is there is no change
+    assert said(routes, DUMPED_ROUTE + "03000000", END_OF_DUMP) == set()  # existing routes are no change
     assert said(routes, ADDRESS_ADDED, ITS_LOCAL_ROUTE) == {Change.ADDRESSES}
     assert said(routes, OTHER_ROUTE) == set()
     assert said(routes, ROUTE_REPLACED) == {Change.ROUTE}
-    assert said(routes, ROUTE_REPLACED) == set()  # an advertisement repeats it
+    assert said(routes, ROUTE_REPLACED) == set()  # a repeated router advertisement
     assert said(routes, ROUTE_DELETED) == {Change.ROUTE}
     assert said(routes, ROUTE_DELETED) == set()
 
@@ -66,12 +66,14 @@ def test_cut_messages_are_no_trouble() -> None:
 
 
 class Machine:
-    """A machine where nobody tells; its wall clock goes on while it sleeps."""
+    """A machine without change notifications; its wall clock continues during sleep."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.slept_s = 0.0
         self.changes: list[Change] = []
+        self.gateway = ("192.168.0.1", "192.168.0.7")
         monkeypatch.setattr(network_watch, "_open_netlink", lambda: None)
+        monkeypatch.setattr(network_watch, "find_gateway", lambda: self.gateway)
 
     def wall_ms(self) -> int:
         return round(1000 * (anyio.current_time() + self.slept_s))
@@ -97,3 +99,15 @@ async def test_a_long_sleep_is_noticed(
         await anyio.sleep(2 * TICK_S)
         tasks.cancel_scope.cancel()
     assert machine.changes == [Change.ADDRESSES, expected, Change.ADDRESSES]
+
+
+async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Many home networks use the same addresses, so only the router tells them apart."""
+    machine = Machine(monkeypatch)
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(watch, machine.changes.append, machine.wall_ms)
+        await anyio.sleep(TICK_S + 1)
+        machine.gateway = ("192.168.0.254", "192.168.0.7")
+        await anyio.sleep(2 * TICK_S)
+        tasks.cancel_scope.cancel()
+    assert machine.changes == [Change.ADDRESSES, Change.ROUTE, Change.ADDRESSES]

@@ -1,4 +1,4 @@
-"""What the system says of this process."""
+"""Figures of the operating system about this process."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""QuicEndpoint on real loopback sockets: what the users of connections may rely on."""
+"""QuicEndpoint on real loopback sockets: the guarantees for users of connections."""
 
 from __future__ import annotations
 
 import errno
 import socket
+import sys
 import time
 from collections.abc import Callable
 
@@ -22,7 +23,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.net.quic import Connection, LossKind, QuicConfig, QuicEndpoint, QuicLimits
-from kukuri_sidecar.proto.quic import beat
+from kukuri_sidecar.proto.quic import send_batcher
 from kukuri_sidecar.wire.addr import SocketAddr
 from quic_users import ALPN, LOOPBACK_V4, Node, Recorder, running
 
@@ -109,8 +110,8 @@ async def test_what_a_user_writes_while_called_leaves_together() -> None:
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])  # trio's reader does not wait
 async def test_who_serves_many_time_and_again_waits_for_company(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(beat, "BEAT_S", 1e3)  # the test is the clock
-    hub, others = Node(), [Node() for _ in range(beat.CROWD)]
+    monkeypatch.setattr(send_batcher, "BATCH_INTERVAL_S", 1e3)  # the test calls the timer itself
+    hub, others = Node(), [Node() for _ in range(send_batcher.MIN_BATCHED_CONNECTIONS)]
     async with running(hub, *others):
         dialled = [await hub.dial(other) for other in others]
         streams = [(connection, connection.open_uni()) for connection, _ in dialled]
@@ -145,9 +146,9 @@ async def test_who_serves_many_time_and_again_waits_for_company(monkeypatch: pyt
         come()
         await everybody_has_heard()
         assert hub.endpoint.counters.datagrams_out <= before + 2 * len(others)
-        while hub.endpoint._beat.is_on:  # until one serves nobody
+        while hub.endpoint._beat.is_on:  # until a batch contains nothing
             come()
-            await anyio.sleep(0.005)  # for their acknowledgements
+            await anyio.sleep(0.005)  # wait for their acknowledgements
         say(b"at once")
         await everybody_has_heard()
         await dialled[0][1].until(lambda: answer in dialled[0][1].data)
@@ -188,7 +189,7 @@ async def test_the_user_can_be_replaced() -> None:
         assert not first.data
 
 
-# --- Failing dials --------------------------------------------------------------------------------------
+# --- failing dials ------------------------------------------------------------------------------------------
 
 
 async def test_nothing_to_dial() -> None:
@@ -279,7 +280,7 @@ async def test_a_cancelled_dial_leaves_nothing() -> None:
 async def test_a_dial_cancelled_at_the_last_moment_closes_what_it_got(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The caller is cancelled in the very pass in which the connection is established."""
+    """The caller is cancelled in the same event loop pass in which the connection is established."""
     one, two = Node(), Node()
     async with running(one, two):
         user = Recorder()
@@ -309,7 +310,7 @@ async def test_too_many_dials_at_once() -> None:
         group.cancel_scope.cancel()
 
 
-# --- Families, sockets, life ----------------------------------------------------------------------------
+# --- address families, sockets, lifetime --------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("v4", [True, False])
@@ -356,10 +357,11 @@ async def test_a_full_socket_never_blocks(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 class _Full:
-    """A socket whose sending buffer is full."""
+    """A socket whose send buffer is full."""
 
     def __init__(self, genuine: socket.socket) -> None:
-        self.fileno, self.recvfrom, self.recvmsg = genuine.fileno, genuine.recvfrom, genuine.recvmsg
+        self.fileno, self.recvfrom = genuine.fileno, genuine.recvfrom
+        self.recvmsg = getattr(genuine, "recvmsg", None)  # not on Windows
 
     def sendto(self, *_: object) -> int:
         raise BlockingIOError(errno.EAGAIN, "full")
@@ -410,7 +412,7 @@ async def test_close_all() -> None:
             _, user = other.inbound[0]
             await user.until(lambda user=user: user.lost is not None)
             assert (user.lost.code, user.lost.reason) == (5, "moving")
-        await one.dial(two)  # it goes on living
+        await one.dial(two)  # the endpoint still works
 
 
 async def test_a_taken_port_is_an_os_error() -> None:
@@ -425,7 +427,7 @@ async def test_a_taken_port_is_an_os_error() -> None:
 
 
 async def test_whom_we_dialled_follows_us_to_another_port() -> None:
-    """RFC 9000 section 9: the side that dialled may move."""
+    """RFC 9000 section 9: only the client of a connection may migrate."""
     one, two = Node(), Node()
     async with running(one, two):
         connection, user = await one.dial(two)
@@ -453,6 +455,7 @@ async def test_who_dialled_us_is_told_that_we_move() -> None:
         assert (user.lost.by_peer, user.lost.reason) == (True, "moved")
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="UdpSocket lends no port there")
 async def test_a_port_is_kept_when_only_the_address_changes() -> None:
     one, two = Node(), Node()
     async with running(one, two):
@@ -501,7 +504,7 @@ async def test_an_idle_endpoint_sleeps() -> None:
 
 
 async def test_every_peer_hears_from_us_at_once_when_we_want_it_to() -> None:
-    """That is how a peer learns where we are now."""
+    """This informs each peer of our new address."""
     one, two, three = Node(), Node(), Node()
     async with running(one, two, three):
         to_two, _ = await one.dial(two)
@@ -515,7 +518,7 @@ async def test_every_peer_hears_from_us_at_once_when_we_want_it_to() -> None:
 async def test_after_a_stall_of_our_own_peers_are_heard_before_they_are_judged(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """What waits in the socket renews the idle timer, even when the timer is already late."""
+    """Datagrams waiting in the socket renew the idle timer, even if the timer is already due."""
     one, two = Node(idle_s=0.6, keep_alive_s=0.2), Node(idle_s=0.6, keep_alive_s=0.2)
     async with running(one, two):
         connection, user = await one.dial(two)
@@ -524,7 +527,7 @@ async def test_after_a_stall_of_our_own_peers_are_heard_before_they_are_judged(
         theirs.send(theirs.open_uni(), b"still here")
         two.endpoint._pump(anyio.current_time())
         time.sleep(0.9)  # noqa: ASYNC251  both stall, longer than the idle time
-        one.endpoint._on_time(anyio.current_time())  # the timer comes before the reader
+        one.endpoint._on_time(anyio.current_time())  # the timer runs before the reader
         assert user.lost is None
         assert not connection.is_closed
 
@@ -549,14 +552,14 @@ def _is_free(other: socket.socket, address: SocketAddr) -> bool:
 
 
 async def _settled(*connections: Connection) -> None:
-    """Wait until what belongs to the handshakes is said and acknowledged."""
+    """Wait until the handshakes are complete and everything is acknowledged."""
     await _wait(lambda: not any(connection.is_waiting_for_ack for connection in connections))
 
 
 async def _wait(condition: Callable[[], bool]) -> None:
     with anyio.fail_after(10):
         while not condition():  # noqa: ASYNC110
-            await anyio.sleep(0.005)  # on a real clock: what we wait for sends no event
+            await anyio.sleep(0.005)  # real time: the awaited change causes no event
 
 
 def test_an_endpoint_that_does_not_run_says_so() -> None:

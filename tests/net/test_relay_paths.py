@@ -1,4 +1,4 @@
-"""Relays as QUIC sees them: through our own server, TLS and a company's proxy."""
+"""Relays as a transport for QUIC: through our own server, TLS and a company's proxy."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def anyio_backend() -> str:
 
 
 class Side:
-    """One endpoint's relays and what came through them."""
+    """The relay paths of one endpoint, and the datagrams that arrived through them."""
 
     def __init__(self, secret: SecretKey, proxy_url: str | None = None) -> None:
         self.received: list[Datagram] = []
@@ -59,7 +59,7 @@ class Side:
 
 @asynccontextmanager
 async def running(*sides: Side) -> AsyncIterator[SocketAddr]:
-    """A relay and the sides; yields the relay's address."""
+    """Run a relay and both sides; yields the relay's address."""
     server = RelayServer(RelayOptions(SocketAddr("127.0.0.1", 0), 10, 0), random.SystemRandom())
     async with anyio.create_task_group() as tasks:
         address = await tasks.start(server.run)
@@ -70,7 +70,7 @@ async def running(*sides: Side) -> AsyncIterator[SocketAddr]:
 
 
 async def exchange(one: Side, two: Side, url: str) -> None:
-    """Send a datagram there and answer where it came from."""
+    """Send a datagram, and a reply to the address it came from."""
     to_two = one.paths.address(url, TWO.endpoint_id)
     assert to_two is not None
     assert is_relayed(to_two)
@@ -96,7 +96,10 @@ async def test_datagrams_travel_both_ways() -> None:
 
 
 async def test_through_tls_and_a_proxy(trusted: ssl.SSLContext, monkeypatch: pytest.MonkeyPatch) -> None:
-    """J8 (c): nothing gets out but TLS through the proxy, and a final dot is no part of a certificate."""
+    """Only TLS through the proxy is possible.
+
+    The trailing dot of a host name is not part of the certificate.
+    """
     monkeypatch.setattr(websocket, "load_client", http.load_client)
     asked = []
 
@@ -117,12 +120,12 @@ async def test_through_tls_and_a_proxy(trusted: ssl.SSLContext, monkeypatch: pyt
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:9/", "http://relay.example:65536/", "http://[1.2.3.4/"])
 async def test_a_dead_relay_leads_nowhere_and_says_why(url: str) -> None:
-    """Strangers name relays, and some names are no URLs."""
+    """Relay URLs may come from unknown peers, and some are invalid."""
     one = Side(ONE)
     async with running(one):
         address = one.paths.address(url, TWO.endpoint_id)
         assert address is not None
-        assert one.paths.send([(b"x", address)]) == []  # nobody knows yet
+        assert one.paths.send([(b"x", address)]) == []  # the failure is not known yet
         with anyio.fail_after(20):
             while one.paths.error_of(address) is None:
                 await one.changed.wait()

@@ -1,4 +1,4 @@
-"""The race of TCP connections on the virtual clock; real ones are in test_http."""
+"""Parallel TCP connection attempts on the virtual clock; test_http uses real ones."""
 
 from __future__ import annotations
 

@@ -1,19 +1,23 @@
-"""One socket: batches, full buffers, errors of the network, both families."""
+"""One socket: batches, full buffers, network errors, both address families."""
 
 from __future__ import annotations
 
 import errno
+import os
 import socket
+import sys
 
 import anyio
 import pytest
 
-from kukuri_sidecar.net.udp import BATCH, MAX_SEGMENTS, UdpCounters, UdpSocket, UdpSockets, _runs
+from kukuri_sidecar.net import udp as module
+from kukuri_sidecar.net.udp import ANY_V6, BATCH, MAX_SEGMENTS, UdpCounters, UdpSocket, UdpSockets, _runs
 from kukuri_sidecar.wire.addr import SocketAddr
 
 V4, V6 = SocketAddr("127.0.0.1", 0), SocketAddr("::1", 0)
 
 pytestmark = pytest.mark.anyio
+linux_only = pytest.mark.skipif(sys.platform != "linux", reason="other kernels neither cut nor join")
 
 
 class Refusing:
@@ -64,7 +68,7 @@ async def test_batches_arrive_in_order_and_are_bounded(bind: SocketAddr, counter
     [
         (BlockingIOError(errno.EAGAIN, "full"), "send_full"),
         (InterruptedError(errno.EINTR, "signal"), "send_full"),
-        (OSError(errno.ENOBUFS, "no buffers"), "send_failed"),
+        (OSError(errno.ENOBUFS, "no buffers"), "send_full"),
         (ConnectionRefusedError(errno.ECONNREFUSED, "nobody there"), "send_failed"),
         (PermissionError(errno.EPERM, "firewall"), "send_failed"),
         (OSError(errno.EMSGSIZE, "too long"), "send_failed"),
@@ -79,12 +83,21 @@ def test_a_send_that_fails_drops_and_counts(error: OSError, counter: str, counte
     assert counters.sent == 0
 
 
-@pytest.mark.parametrize("joins", [True, False])
-def test_errors_of_earlier_sends_do_not_stop_receiving(joins: bool, counters: UdpCounters) -> None:
+@pytest.mark.parametrize("joins", [pytest.param(True, marks=linux_only), False])
+@pytest.mark.parametrize(
+    "error",
+    [
+        ConnectionRefusedError(errno.ECONNREFUSED, "nobody there"),
+        ConnectionResetError(errno.ECONNRESET, "Windows says it so"),
+    ],
+)
+def test_errors_of_earlier_sends_do_not_stop_receiving(
+    joins: bool, error: OSError, counters: UdpCounters
+) -> None:
     udp = UdpSocket(V4, counters)
     udp.close()
     udp._joins = joins
-    udp._socket = refusing = Refusing(ConnectionRefusedError(errno.ECONNREFUSED, "nobody there"))
+    udp._socket = refusing = Refusing(error)
     assert udp.drain() == []
     assert refusing.calls == counters.receive_errors == BATCH, "it gives up for this wake-up, not for ever"
 
@@ -113,6 +126,25 @@ def test_each_family_has_its_own_socket() -> None:
     assert [data for data, _ in v4.drain()] == [b"four"]
     assert [data for data, _ in v6.drain()] == [b"six"]
     sockets.close()
+
+
+def test_a_machine_without_ipv6_does_without_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As with ``ipv6.disable=1``: Linux then has no IPv6 sockets."""
+
+    class OnlyV4(socket.socket):
+        def __init__(self, family: int, *rest: int) -> None:
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
+            super().__init__(family, *rest)
+
+    monkeypatch.setattr(module.socket, "socket", OnlyV4)
+    sockets = UdpSockets(V4, ANY_V6)
+    assert [one.address.is_ipv6 for one in sockets.sockets] == [False]
+    sockets.close()
+    for v4, v6 in ((None, ANY_V6), (V4, V6)):  # no socket would remain, or IPv6 was configured explicitly
+        with pytest.raises(OSError, match="not supported") as caught:
+            UdpSockets(v4, v6)
+        assert caught.value.filename == str(v6)
 
 
 def test_a_family_without_a_socket_is_unreachable() -> None:
@@ -144,14 +176,41 @@ def test_a_taken_port_leaves_nothing_bound() -> None:
     UdpSockets(v4, v6).close()
 
 
+def test_a_socket_that_is_bound_as_is_wanted_is_kept() -> None:
+    """Configuring the port that is already in use must not close the connections."""
+    first = UdpSockets(V4, None)
+    (udp,) = first.sockets
+    pinned = UdpSockets(udp.address, None, first)
+    assert pinned.sockets == (udp,)
+    assert UdpSockets(udp.address, None, pinned, anew=True).sockets == (udp,), "somebody has chosen this port"
+    other = UdpSockets(V4, None, first, anew=True)
+    assert other.sockets[0].address.port != udp.address.port
+    first.close(), other.close()
+
+
+def test_a_port_goes_over_to_another_address() -> None:
+    first = UdpSockets(SocketAddr("0.0.0.0", 0), None)
+    port = first.sockets[0].address.port
+    if sys.platform == "win32":
+        with pytest.raises(OSError, match="Address already in use"):
+            UdpSockets(SocketAddr("127.0.0.1", port), None, first)
+    else:
+        second = UdpSockets(SocketAddr("127.0.0.1", port), None, first)
+        first.close()
+        second.send([(b"to myself", second.sockets[0].address)])
+        assert second.sockets[0].drain() == [(b"to myself", ("127.0.0.1", port))]
+        second.close()
+    first.close()
+
+
 def test_the_buffers_are_asked_to_be_large(counters: UdpCounters) -> None:
     udp = UdpSocket(V4, counters)
     for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
-        assert udp._socket.getsockopt(socket.SOL_SOCKET, option) >= 200_000  # what the kernel allows
+        assert udp._socket.getsockopt(socket.SOL_SOCKET, option) >= 200_000  # as much as the kernel allows
     udp.close()
 
 
-# --- Runs: what one call sends and brings ------------------------------------------------------------------
+# --- runs: several datagrams per system call ----------------------------------------------------------------
 
 
 def datagrams(*sizes: int, to: int = 1) -> list[tuple[bytes, tuple[str, int]]]:
@@ -167,7 +226,7 @@ def datagrams(*sizes: int, to: int = 1) -> list[tuple[bytes, tuple[str, int]]]:
         (datagrams(1200) + datagrams(1200, to=2), [1, 1]),
         (datagrams(*[100] * MAX_SEGMENTS), [MAX_SEGMENTS]),
         (datagrams(*[100] * (MAX_SEGMENTS + 1)), [MAX_SEGMENTS, 1]),
-        (datagrams(*[1_300] * 50), [50]),  # MAX_RUN_BYTES to the byte
+        (datagrams(*[1_300] * 50), [50]),  # exactly MAX_RUN_BYTES
         (datagrams(*[1_301] * 50), [49, 1]),
         ([], []),
     ],
@@ -198,7 +257,7 @@ async def test_a_flight_arrives_as_it_was_sent(bind: SocketAddr, has_kernel_help
 
 
 class NoSegments:
-    """A way out of the machine that cannot cut runs apart, as some drivers."""
+    """A network driver that cannot split a run into datagrams."""
 
     def __init__(self, code: int) -> None:
         self.code = code
@@ -216,6 +275,7 @@ class NoSegments:
     def close(self) -> None: ...
 
 
+@linux_only
 @pytest.mark.parametrize(("code", "single", "runs"), [(errno.EIO, 6, 1), (errno.ENETUNREACH, 0, 2)])
 async def test_without_segments_they_leave_one_by_one(
     code: int, single: int, runs: int, counters: UdpCounters

@@ -1,4 +1,4 @@
-"""Routers whose port is taken, who map only for ever, have no address, or answer nonsense."""
+"""Routers whose port is taken, that allow only permanent mappings, lack an address, or answer nonsense."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def anyio_backend() -> str:
 
 @asynccontextmanager
 async def router(answer: Callable[[str, str], str | int]) -> AsyncIterator[UpnpRouter]:
-    """One that answers a call and its body with a text, or refuses with a code."""
+    """Run a router that answers each call with a text or an error code."""
 
     async def handle(request: HttpRequest) -> HttpReply:
         said = answer(request.headers["soapaction"].strip('"').partition("#")[2], request.body.decode())
@@ -45,7 +45,7 @@ async def router(answer: Callable[[str, str], str | int]) -> AsyncIterator[UpnpR
 
 
 def taken(*ports: int) -> Callable[[str, str], str | int]:
-    """Somebody else has these."""
+    """These ports are mapped to another host."""
 
     def answer(action: str, body: str) -> str | int:
         if action != "AddPortMapping":
@@ -73,7 +73,7 @@ async def test_but_not_all_are_tried() -> None:
 @pytest.mark.parametrize(
     ("address", "mapping", "code"),
     [
-        (ADDRESS, 725, "725"),  # it would keep the port open for ever
+        (ADDRESS, 725, "725"),  # a permanent mapping would keep the port open for ever
         ("<NewExternalIPAddress>0.0.0.0</NewExternalIPAddress>", "", "no address"),
         ("<NewExternalIPAddress>; rm -rf /</NewExternalIPAddress>", "", "no address"),
         ("", "", "no address"),

@@ -1,4 +1,4 @@
-"""What a WebSocket's other side can do to us; that it works, the relays' tests show."""
+"""A hostile WebSocket peer; the tests of the relays cover normal operation."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ HELLO, PING = b"\x82\x05hello", b"\x89\x00"
 
 
 class Line:
-    """Gives what was written to it before, then the end."""
+    """Returns data prepared by the test, then the end of the stream."""
 
     def __init__(self, *reads: bytes) -> None:
         self.reads = list(reads)
@@ -29,7 +29,7 @@ class Line:
 @pytest.mark.anyio
 @pytest.mark.parametrize("end", [b"\x88\x02\x03\xe8", b"\xff\xff"], ids=["goodbye", "nonsense"])
 async def test_nothing_is_read_behind_the_end(end: bytes) -> None:
-    """It would stay in memory, as much as the other side likes to send."""
+    """Further data would stay in memory, as much as the peer sends."""
     line = Line(HELLO + end, b"more", b"and more")
     socket = line.socket()
     assert await socket.receive() == [b"hello"]

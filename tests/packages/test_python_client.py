@@ -81,11 +81,17 @@ def test_close_ends_the_loop_of_a_reader() -> None:
     assert [event["seq"] for event in events] == [1, 2]
 
 
-@pytest.mark.skipif(os.name != "posix", reason="signals")
-def test_close_ends_one_that_ignores_everything_and_what_it_started() -> None:
+def test_close_ends_one_that_ignores_everything() -> None:
+    sidecar = Sidecar([*FAKE, "--stubborn"])
+    sidecar.call("echo")
+    assert sidecar.close() == (1 if sys.platform == "win32" else -9)
+
+
+@pytest.mark.skipif(os.name != "posix", reason="Windows has no process groups that could be killed")
+def test_close_ends_what_it_started() -> None:
     sidecar = Sidecar([*FAKE, "--stubborn"])
     grandchild = sidecar.call("child")
-    assert sidecar.close() == -9
+    sidecar.close()
     deadline = time.monotonic() + 10
     while Path(f"/proc/{grandchild}").exists() and "\nState:\tZ" not in status(grandchild):
         assert time.monotonic() < deadline, "what it started lives on"

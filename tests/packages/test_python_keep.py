@@ -2,6 +2,7 @@
 
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -13,8 +14,7 @@ from peers.sidecar import ROOT
 
 FAKE = ["node", str(ROOT / "packages" / "node" / "testing" / "fake_sidecar.mjs")]
 PATIENCE_S = 30.0
-
-pytestmark = pytest.mark.skipif(os.name != "posix", reason="signals")
+KILL = signal.SIGTERM if sys.platform == "win32" else signal.SIGKILL  # Windows ends it at once by any
 
 
 def nothing(_: Sidecar) -> None: ...
@@ -26,7 +26,7 @@ def keep(prepare: Callable[[Sidecar], Any] = nothing, **options: Any) -> KeptSid
 
 def kill(sidecar: KeptSidecar) -> int:
     assert sidecar.pid
-    os.kill(sidecar.pid, signal.SIGKILL)
+    os.kill(sidecar.pid, KILL)
     return sidecar.pid
 
 
@@ -44,7 +44,8 @@ def test_after_a_death_calls_wait_for_the_next_process_and_loops_go_on() -> None
             assert [events.get(PATIENCE_S)["seq"] for _ in range(2)] == [1, 2]
             assert sidecar.call("echo", n=1) == {"n": 1}
             assert sidecar.pid not in (None, dead)
-            assert deaths[-1] == ("kukuri-sidecar ended with code -9; its stderr says why", pause_s)
+            code = KILL if sys.platform == "win32" else -KILL
+            assert deaths[-1] == (f"kukuri-sidecar ended with code {code:d}; its stderr says why", pause_s)
     assert list(events) == []
     assert len(prepared) == 3
     with pytest.raises(RuntimeError, match="closed"):

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Build the real Rust peers into a target folder outside the tree; prints where the programs are.
+# Build the real Rust peers into a target folder outside the tree; prints the folder of the programs.
 #   tests/peers/build_rust_peers.sh [--release]
 # A cold build takes about 3 minutes on 2 cores, a warm one seconds. CARGO_TARGET_DIR and CARGO_BUILD_JOBS are respected.
 set -eu
@@ -14,7 +14,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/kukuri-sidecar/cargo-target}
 export CARGO_TARGET_DIR
 
-if [ "${1:-}" = --release ]; then # only what the bench compares with
+if [ "${1:-}" = --release ]; then # only the peer that the bench uses
     cargo build --release --locked --quiet --manifest-path "$here/iroh-peer/Cargo.toml"
     exit
 fi

@@ -1,10 +1,10 @@
-"""A network namespace whose every packet is written down: nothing in it reaches anybody. Needs root, Linux.
+"""A network namespace that captures every packet and is connected to nothing. Needs root, Linux.
 
     with captured() as space:
         async with node(prefix=space.prefix) as host: ...
         space.datagrams()
 
-Run as a program it is the capture itself: a line of JSON for each UDP datagram that is sent.
+Run as a program, this file is the capture itself: it prints a line of JSON for each sent UDP datagram.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from typing import NamedTuple
 
 import anyio
 
-HERE, GATEWAY = "198.18.0.1", "198.18.0.254"  # RFC 2544: for tests
+HERE, GATEWAY = "198.18.0.1", "198.18.0.254"  # RFC 2544: reserved for tests
 IPV4, IPV6, UDP = 0x0800, 0x86DD, 17
 ALL_PROTOCOLS = 3  # ETH_P_ALL
 
 
 class Sent(NamedTuple):
-    """A UDP datagram, where it went and the port it came from."""
+    """A UDP datagram with its destination and source port."""
 
     host: str
     port: int
@@ -41,7 +41,7 @@ class Sent(NamedTuple):
 
 @dataclass
 class Space:
-    """Programs in it have an address, a default route and nobody to talk to."""
+    """Programs in it have an address and a default route, but no other host exists."""
 
     name: str
     _capture: subprocess.Popen[bytes] | None = None
@@ -50,11 +50,11 @@ class Space:
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """What to put before a command so that it runs here."""
+        """Return the command prefix that runs a program in the namespace."""
         return ("ip", "netns", "exec", self.name)
 
     async def until(self, is_there: Callable[[Sent], bool], timeout_s: float = 30.0) -> None:
-        """Wait for a datagram."""
+        """Wait until a matching datagram was sent."""
         seen = 0
         with anyio.fail_after(timeout_s):
             while not any(is_there(_sent(line)) for line in self._lines[seen:]):
@@ -62,7 +62,7 @@ class Space:
                 await anyio.sleep(0.01)
 
     def datagrams(self) -> list[Sent]:
-        """End the capture; return what was sent, loopback included."""
+        """End the capture; return all datagrams sent, including those on loopback."""
         assert self._capture is not None
         assert self._reader is not None
         self._capture.terminate()
@@ -70,7 +70,7 @@ class Space:
         return [_sent(line) for line in self._lines]
 
     def _read(self) -> None:
-        """Take every line at once: a full pipe would stop the capture."""
+        """Read every line at once: a full pipe would stop the capture."""
         assert self._capture is not None
         assert self._capture.stdout is not None
         for line in self._capture.stdout:
@@ -79,7 +79,7 @@ class Space:
 
 @contextmanager
 def captured() -> Iterator[Space]:
-    """Make the namespace and begin to write down."""
+    """Create the namespace and start the capture."""
     space = Space(f"c{os.getpid()}")
     _ip("netns", "add", space.name)
     try:
@@ -88,7 +88,7 @@ def captured() -> Iterator[Space]:
         _ip("-n", space.name, "addr", "add", f"{HERE}/24", "dev", "eth")
         for end in ("eth", "far"):
             _ip("-n", space.name, "link", "set", end, "up")
-        for end in ("lo", "eth"):  # else several datagrams that are sent at once are one packet
+        for end in ("lo", "eth"):  # otherwise several datagrams sent at once appear as one packet
             _ip("-n", space.name, "link", "set", end, "gso_max_segs", "1")
         _ip("-n", space.name, "neigh", "add", GATEWAY, "lladdr", "02:00:00:00:00:fe", "dev", "eth")
         _ip("-n", space.name, "route", "add", "default", "via", GATEWAY)
@@ -120,7 +120,7 @@ def _sent(line: bytes) -> Sent:
 
 
 def udp_of(kind: int, packet: bytes) -> Sent | None:
-    """Return the datagram in an IP packet that has no options."""
+    """Return the datagram in an IP packet; IPv6 extension headers are not supported."""
     if kind == IPV4 and packet[9] == UDP:
         host, at = packet[16:20], 4 * (packet[0] & 15)
     elif kind == IPV6 and packet[6] == UDP:
@@ -132,10 +132,10 @@ def udp_of(kind: int, packet: bytes) -> Sent | None:
 
 
 def main() -> None:
-    # Cooked: without link headers, on every interface.
+    # SOCK_DGRAM: without link headers, on every interface.
     packets = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ALL_PROTOCOLS))
     packets.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8 << 20)
-    signal.signal(signal.SIGTERM, lambda *_: packets.setblocking(False))  # read what is there, then end
+    signal.signal(signal.SIGTERM, lambda *_: packets.setblocking(False))  # read the queued packets, then end
     print("ready", flush=True)
     while True:
         try:
@@ -143,7 +143,7 @@ def main() -> None:
         except BlockingIOError:
             return
         if (interface == "lo") is (way == socket.PACKET_OUTGOING):
-            continue  # each once: on loopback as it arrives, elsewhere as it leaves, for nobody is out there
+            continue  # count each packet once: on loopback when it arrives, elsewhere when it leaves
         if sent := udp_of(kind, packet):
             print(json.dumps({**sent._asdict(), "payload": sent.payload.hex()}), flush=True)
 

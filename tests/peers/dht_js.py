@@ -1,4 +1,4 @@
-"""Drives nodes of npm bittorrent-dht (and npm pkarr) in a subprocess."""
+"""Runs nodes of npm bittorrent-dht (and npm pkarr) in a subprocess."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ANSWER_S = 20.0
 
 @cache
 def install() -> None:
-    """Bring the packages of the lock file, once; they stay in the (ignored) node_modules."""
+    """Install the packages of the lock file once; they stay in the (ignored) node_modules."""
     marker = FOLDER / "node_modules" / ".package-lock.json"
     lock = FOLDER / "package-lock.json"
     if not marker.exists() or marker.stat().st_mtime < lock.stat().st_mtime:
@@ -32,7 +32,7 @@ def install() -> None:
 
 
 class JsNet:
-    """A running network; one command at a time."""
+    """A running network; it processes one command at a time."""
 
     def __init__(self, process: Process) -> None:
         assert process.stdin is not None
@@ -48,7 +48,7 @@ class JsNet:
         return answer
 
     async def do(self, op: str, **arguments: Any) -> dict[str, Any]:
-        """Give a command (see net.mjs) and return its answer."""
+        """Send a command (see net.mjs) and return its response."""
         async with self._turn:
             await self._stdin.send(json.dumps({"op": op, **arguments}).encode() + b"\n")
             return await self.line()
@@ -56,7 +56,7 @@ class JsNet:
 
 @asynccontextmanager
 async def js_net(count: int, prefix: str, bootstrap: SocketAddr | None = None) -> AsyncIterator[JsNet]:
-    """Start ``count`` nodes at ``prefix``.i.1, beside the network of ``bootstrap`` if given."""
+    """Start ``count`` nodes at ``prefix``.i.1, joined to the network of ``bootstrap`` if given."""
     await anyio.to_thread.run_sync(install)
     command = ["node", "net.mjs", str(count), prefix, *([str(bootstrap)] if bootstrap else [])]
     async with await anyio.open_process(command, cwd=FOLDER, stderr=None) as process:

@@ -10,8 +10,8 @@ from typing import Any
 import anyio
 
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
-from kukuri_sidecar.node.agenda import Agenda
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.config import DhtConfig
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
@@ -38,24 +38,24 @@ from kukuri_sidecar.wire.krpc_encode import encode
 from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 
 ANSWER_S = 5.0
-# Twenty copies go to twelve nodes, perhaps all on one host: a test network is small.
+# Twenty copies go to twelve nodes, perhaps all on one host, because a test network is small.
 BUSY = {"host_per_s": 1_000, "host_per_10_s": 10_000, "queries_per_s": 10_000.0}
 SERVER = {**BUSY, "mode": "server", "serve_bytes_per_s": 1e7, "host_queries_per_10_s": 10_000}
 
 
 def text(value: bytes) -> Encoded:
-    """Return a byte string as an item's value."""
+    """Return a byte string encoded as an item's value."""
     return Encoded(encode_value(value))
 
 
 def fresh(value: bytes, seq: int = 1, salt: bytes = b"") -> tuple[SecretKey, MutableItem]:
-    """Return a new key and an item of it."""
+    """Return a new key and an item signed by it."""
     secret = SecretKey(SystemRandom().randbytes(32))
     return secret, sign_item(secret, text(value), seq, salt)
 
 
 class OurNode:
-    """One node; the verbs wait for the end of their look-up."""
+    """One node; its methods wait for the end of the lookup."""
 
     def __init__(self, dht: Dht, addr: SocketAddr) -> None:
         self.dht = dht
@@ -76,13 +76,13 @@ class OurNode:
     async def get(
         self, key: EndpointId, salt: bytes = b"", policy: Policy = Policy.COMPLETE
     ) -> tuple[MutableItem | None, LookupReport]:
-        """Return the newest item and how the look-up went."""
+        """Return the newest item and the lookup's report."""
         found, report = await self._do(lambda id: GetMutable(id, key, salt, policy))
         items = [find.item for find in found if isinstance(find, ItemFound)]
         return (items[-1] if items else None), report
 
     async def variants(self, key: EndpointId) -> set[MutableItem]:
-        """Return every item of the key that somebody keeps."""
+        """Return every item of the key that any node stores."""
         found, _ = await self._do(lambda id: GetMutable(id, key, policy=Policy.EVERY))
         return {find.item for find in found if isinstance(find, ItemFound)}
 
@@ -97,7 +97,7 @@ class OurNode:
         return (await self._do(lambda id: FindNode(id, target)))[1]
 
     async def contacts(self, least: int) -> None:
-        """Wait until the table holds so many good nodes."""
+        """Wait until the routing table contains ``least`` good nodes."""
         with anyio.fail_after(20):
             while self.core.status(anyio.current_time()).nodes_good < least:
                 self._heard = anyio.Event()
@@ -121,9 +121,12 @@ async def our_node(
     saved: SavedNode | None = None,
     **config: Any,
 ) -> AsyncIterator[OurNode]:
-    """Start a node at ``host``; ``config`` are fields of ``DhtConfig``, ``mode`` is "client" if not given."""
+    """Start a node at ``host``.
+
+    ``config`` contains fields of ``DhtConfig``, with ``mode`` "client" by default.
+    """
     udp = UdpSocket(SocketAddr(host, 0), UdpCounters())
-    agenda = Agenda()
+    timer_queue = TimerQueue()
 
     def send(datagrams: Sequence[Datagram]) -> None:
         for data, to in datagrams:
@@ -132,7 +135,7 @@ async def our_node(
     dht = Dht(
         config=DhtConfig(**{"mode": "client", **config}),
         bootstrap=[str(addr) for addr in bootstrap],
-        agenda=agenda,
+        timer_queue=timer_queue,
         rng=SystemRandom(),
         send=send,
         on_public_address=lambda: None,
@@ -141,7 +144,7 @@ async def our_node(
     try:
         async with anyio.create_task_group() as tasks:
             node = OurNode(dht, udp.address)
-            await tasks.start(agenda.run)
+            await tasks.start(timer_queue.run)
             await tasks.start(udp.run, node.on_batch)
             await tasks.start(dht.run, [udp.address])
             yield node
@@ -165,7 +168,7 @@ async def our_network(count: int, prefix: int) -> AsyncIterator[list[OurNode]]:
 
 
 class RawClient:
-    """Asks single questions, whatever they are."""
+    """Sends single queries of any kind."""
 
     def __init__(self, host: str) -> None:
         self._udp = UdpSocket(SocketAddr(host, 0), UdpCounters())
@@ -176,7 +179,7 @@ class RawClient:
         self.heard: list[Any] = []
 
     def tell(self, to: SocketAddr, data: bytes) -> None:
-        """Send a datagram, whatever is in it."""
+        """Send a datagram with any content."""
         self._udp.send(data, tuple(to))
 
     async def ask(self, to: SocketAddr, args: Args, *, read_only: bool = True) -> Response | Error:

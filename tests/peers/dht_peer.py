@@ -1,4 +1,4 @@
-"""Drives nodes of n0-mainline (tests/peers/dht-peer), the DHT crate behind iroh's address lookup.
+"""Runs nodes of n0-mainline (tests/peers/dht-peer), the DHT crate behind iroh's address lookup.
 
 async with rust_net(12) as net:
     await net.put(2, seed, b"value")
@@ -13,11 +13,11 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, Target
 from peers.peer import Event, RustPeer, binary, running
 
-ANSWER_S = 30.0  # a look-up of theirs waits for every node that it asked
+ANSWER_S = 30.0  # their lookups wait for every queried node
 
 
 class RustNet:
-    """A running network, or nodes in that of others."""
+    """A running network, or nodes in an existing one."""
 
     def __init__(self, peer: RustPeer) -> None:
         self.peer = peer
@@ -26,7 +26,7 @@ class RustNet:
     async def put(
         self, node: int, seed: bytes, value: bytes, seq: int = 1, *, salt: bytes = b"", cas: int | None = None
     ) -> None:
-        """Put a byte string; PeerError says why not."""
+        """Put a byte string; PeerError contains the reason of a failure."""
         fields = {"seed": seed.hex(), "value": value.hex(), "seq": seq, "salt": salt.hex(), "cas": cas}
         await self._do("put", node, **fields)
 
@@ -51,7 +51,7 @@ class RustNet:
         await self._do("announce", node, info_hash=info_hash.hex(), port=port)
 
     async def peers(self, node: int, info_hash: Target) -> set[SocketAddr]:
-        """Return who announced it."""
+        """Return the peers that announced it."""
         answer = await self._do("peers", node, info_hash=info_hash.hex())
         return {SocketAddr.parse(text) for text in answer["peers"]}
 
@@ -60,7 +60,7 @@ class RustNet:
         return await self._do("info", node)
 
     async def stop(self, nodes: Sequence[int]) -> None:
-        """End these nodes."""
+        """Stop these nodes."""
         await self.peer.command("stop", nodes=list(nodes))
 
     async def _do(self, name: str, node: int, **fields: object) -> Event:
@@ -71,7 +71,7 @@ class RustNet:
 async def rust_net(
     count: int, bootstrap: Sequence[SocketAddr] = (), *, is_client: bool = False
 ) -> AsyncIterator[RustNet]:
-    """Start ``count`` nodes, all at 127.0.0.1, in a network of their own or in that of ``bootstrap``."""
+    """Start ``count`` nodes, all at 127.0.0.1, in a new network or in that of ``bootstrap``."""
     command = [str(binary("dht-peer")), str(count)]
     if bootstrap:
         command += ["--bootstrap", ",".join(map(str, bootstrap))]

@@ -20,7 +20,7 @@ CACHE = ROOT / ".cache" / "iroh-wheels"
 
 
 def pins() -> dict[str, str]:
-    """Version -> the requirement with its hashes, as pip wants it."""
+    """Return the pip requirement with its hashes, by version."""
     text = re.sub(r"^#.*\n", "", LOCK.read_text(), flags=re.MULTILINE)
     return {
         pin.partition("\\")[0].partition("==")[2].strip(): pin
@@ -29,7 +29,7 @@ def pins() -> dict[str, str]:
 
 
 def fetch(version: str, pin: str) -> None:
-    """Install one version into its folder; all or nothing."""
+    """Install one version into its folder, completely or not at all."""
     target = CACHE / version
     if target.exists():
         print(f"{target}: there")

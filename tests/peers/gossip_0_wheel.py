@@ -3,18 +3,22 @@
     python tests/peers/gossip_0_wheel.py     with PYTHONPATH at the wheel's folder; Linux only
 
 One *oracle* node runs the wheel's own gossip. *Carriers* are nodes of the same wheel whose protocol
-/iroh-gossip/0 is replaced: they know frames, not gossip. Everything lives in a network namespace of its own,
-without any interface but the loopback: nothing can leave this machine. Driven by JSON lines on stdio.
+/iroh-gossip/0 is replaced: they send and receive frames without interpreting them. Everything runs in a
+network namespace with only a loopback interface, so nothing can leave this machine. Driven by JSON lines on
+stdio.
 
-Events out: started {oracle, carriers: [{id, addresses}]} · ok {id} · error {id, error} ·
-frame {carrier, topic, body} from the oracle · opened {carrier, by} · closed {carrier} ·
-heard {topic, type, peer | peers | content, from} of the oracle's subscription.
-Commands in, each with an `id` that its answer carries:
-    {"do": "start", "carriers": n}     new nodes instead of those before, which forget nothing
-    {"do": "subscribe", "topic": hex, "bootstrap": [id]}
-    {"do": "publish", "topic": hex, "content": hex, "scope": "swarm" | "neighbors"}
-    {"do": "send", "carrier": n, "topic": hex, "body": hex}     dials when there is no connection
-    {"do": "hang_up", "carrier": n}                 {"do": "shut_down"}     the oracle, with goodbyes
+    events out:
+        started {oracle, carriers: [{id, addresses}]}, ok {id}, error {id, error}
+        frame {carrier, topic, body}     from the oracle
+        opened {carrier, by}, closed {carrier}
+        heard {topic, type, peer | peers | content, from}     from the oracle's subscription
+    commands in, each with an `id` that its response repeats:
+        {"do": "start", "carriers": n}     replaces all nodes by new ones
+        {"do": "subscribe", "topic": hex, "bootstrap": [id]}
+        {"do": "publish", "topic": hex, "content": hex, "scope": "swarm" | "neighbors"}
+        {"do": "send", "carrier": n, "topic": hex, "body": hex}     dials if there is no connection
+        {"do": "hang_up", "carrier": n}
+        {"do": "shut_down"}     ends the oracle after it has said goodbye
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ LENGTH_BYTES, TOPIC_BYTES = 4, 32
 
 
 def isolate() -> None:
-    """Enter a network namespace with nothing but the loopback; before any thread is started."""
+    """Enter a network namespace with only a loopback interface; must run before any thread is started."""
     flags = CLONE_NEWNET if os.geteuid() == 0 else CLONE_NEWNET | CLONE_NEWUSER
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(flags):
@@ -52,7 +56,7 @@ from iroh.iroh_ffi import uniffi_set_event_loop  # noqa: E402
 
 def emit(event: str, **fields: object) -> None:
     if fields.get("carrier", 0) is None:
-        return  # a node of the test before
+        return  # a node of an earlier test
     print(json.dumps({"event": event, **fields}), flush=True)
 
 
@@ -68,7 +72,7 @@ async def start_node(protocols: dict | None = None):
 
 
 class Carrier:
-    """Bytes to and from the oracle over a real connection; one stream, as /iroh-gossip/0 has it."""
+    """Sends bytes to and from the oracle over a real connection, with one stream as in /iroh-gossip/0."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -146,7 +150,7 @@ class Subscription:
 
 
 class Host:
-    """The nodes of this process and the commands."""
+    """The nodes of this process, and its commands."""
 
     def __init__(self) -> None:
         self.oracle = None

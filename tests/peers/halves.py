@@ -1,6 +1,6 @@
-"""Two network namespaces joined by a bridge that can be cut: partitions as real networks have them.
+"""Two network namespaces joined by a bridge that can be cut, to test partitions of a real network.
 
-Needs root. Nothing in them reaches the machine's own network. Everything is removed at the end.
+Needs root. Nothing in them can reach the machine's own network. Everything is removed at the end.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ def _ip(*arguments: str) -> None:
 
 @dataclass(frozen=True)
 class Halves:
-    """Processes of half 0 and of half 1 live at one address each."""
+    """Two groups of processes, half 0 and half 1, with one address each."""
 
     name: str
 
     def prefix(self, half: int) -> tuple[str, ...]:
-        """What to put before a command so that it runs in this half."""
+        """Return the command prefix that runs a program in this half."""
         return ("ip", "netns", "exec", f"{self.name}h{half}")
 
     def cut(self) -> None:
-        """Lose every packet between the halves, silently; both keep their addresses."""
+        """Drop every packet between the halves silently; both keep their addresses."""
         _ip("-n", f"{self.name}hub", "link", "set", "to0", "nomaster")
 
     def heal(self) -> None:
@@ -38,7 +38,7 @@ class Halves:
 
 @contextmanager
 def two_halves() -> Iterator[Halves]:
-    """Make the namespaces, joined."""
+    """Create the namespaces, connected."""
     halves = Halves(f"k{os.getpid()}")
     spaces = [f"{halves.name}{end}" for end in ("hub", "h0", "h1")]
     made = []

@@ -8,6 +8,6 @@ from peers.peer import binary, running
 
 @asynccontextmanager
 async def iroh_relay(bind: str = "127.0.0.1:0") -> AsyncIterator[str]:
-    """A relay without TLS; yields its URL."""
+    """Run a relay without TLS; yields its URL."""
     async with running([str(binary("relay-server")), bind]) as server:
         yield str(server.ready["url"])

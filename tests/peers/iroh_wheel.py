@@ -132,7 +132,7 @@ class Peer:
 
 
 async def _value(maybe_awaitable):
-    """The wheels differ in what is async."""
+    """Await the value if necessary: the wheels differ in which calls are async."""
     return await maybe_awaitable if asyncio.iscoroutine(maybe_awaitable) else maybe_awaitable
 
 

@@ -1,4 +1,4 @@
-"""Network namespaces on one bridge: machines in one room, without a way out. Needs root, Linux.
+"""Machines on one link without a route elsewhere: network namespaces on a bridge. Needs root, Linux.
 
 with lan("a", "b") as room:
     async with node(prefix=room["a"].prefix) as laptop: ...
@@ -24,29 +24,29 @@ class Machine:
 
     @property
     def address(self) -> str:
-        """Its IPv4 address; ``fd77::<number>`` is the other one."""
+        """Return its IPv4 address; its IPv6 address is ``fd77::<number>``."""
         return f"10.77.0.{self._number}"
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """What to put before a command so that it runs here."""
+        """Return the command prefix that runs a program on this machine."""
         return ("ip", "netns", "exec", self.name)
 
     def ip(self, *arguments: str) -> None:
-        """Run ``ip`` in here."""
+        """Run ``ip`` on this machine."""
         subprocess.run(["ip", "-n", self.name, *arguments], check=True)
 
     def route_groups(self) -> None:
-        """Say where multicast goes. Rust nodes without a default route need to be told."""
+        """Add a route for multicast, which Rust nodes need when there is no default route."""
         self.ip("route", "add", "224.0.0.0/4", "dev", "eth0")
 
     def come(self) -> None:
-        """Take our addresses."""
+        """Assign the machine's addresses."""
         self.ip("addr", "add", f"{self.address}/24", "dev", "eth0")
         self.ip("addr", "add", f"fd77::{self._number}/64", "dev", "eth0", "nodad")
 
     def move(self, number: int) -> None:
-        """Have other addresses all of a sudden, as in another network."""
+        """Replace the addresses at once, as after a change of networks."""
         self.ip("addr", "flush", "dev", "eth0", "scope", "global")
         self._number = number
         self.come()
@@ -54,7 +54,7 @@ class Machine:
 
 @contextmanager
 def lan(*names: str) -> Iterator[dict[str, Machine]]:
-    """Make the bridge, in a namespace of its own, and the machines."""
+    """Create the bridge, in a separate namespace, and the machines."""
     room = f"r{os.getpid()}-{next(_rooms)}"
     machines = {name: Machine(f"{room}-{name}", number) for number, name in enumerate(names, 1)}
     spaces = [room, *(machine.name for machine in machines.values())]
@@ -64,7 +64,7 @@ def lan(*names: str) -> Iterator[dict[str, Machine]]:
             _ip("netns", "add", space)
             made.append(space)
             _ip("-n", space, "link", "set", "lo", "up")
-        # Without snooping nobody has to ask the bridge for groups; without delay it forwards at once.
+        # Without snooping machines need not join groups at the bridge; without delay it forwards at once.
         _ip("-n", room, "link", "add", "hub", "type", "bridge", "forward_delay", "0", "mcast_snooping", "0")
         _ip("-n", room, "link", "set", "hub", "up")
         for number, machine in enumerate(machines.values(), 1):

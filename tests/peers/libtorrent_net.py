@@ -1,4 +1,4 @@
-"""Drives DHT nodes of libtorrent in this process, each on a loopback address of its own."""
+"""Runs DHT nodes of libtorrent in this process, each on its own loopback address."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ QUIET: dict[str, Any] = {
     "enable_lsd": False,
     "enable_upnp": False,
     "enable_natpmp": False,
-    "dht_bootstrap_nodes": "",  # otherwise the real routers are contacted
+    "dht_bootstrap_nodes": "",  # otherwise the public routers are contacted
     "aio_threads": 1,
     "hashing_threads": 1,
 }
-# One machine is the whole network: what protects the public one against that is off.
+# All nodes are on one machine, so libtorrent's protections against that are disabled.
 TOLERANT: dict[str, Any] = {
     **QUIET,
     "dht_ignore_dark_internet": False,
@@ -49,7 +49,7 @@ class LibtorrentNode:
         self.addr = SocketAddr(host, wait_for(self.session.listen_port, "a port"))
 
     def put(self, seed: bytes, value: bytes, salt: bytes = b"") -> int:
-        """Put a byte string; the seq is one more than the last seen. Return how many nodes took it."""
+        """Put a byte string; the seq is one more than the last seen. Return how many nodes stored it."""
         self.session.pop_alerts()
         public = public_key(seed)
         self.session.dht_put_mutable_item(expanded(seed), public, value, salt)
@@ -57,7 +57,7 @@ class LibtorrentNode:
         return int(alert.num_success)
 
     def get(self, key: EndpointId, salt: bytes = b"") -> tuple[bytes | None, int]:
-        """Return the final answer to a get: value and seq."""
+        """Return value and seq from the final answer to a get."""
         self.session.pop_alerts()
         self.session.dht_get_mutable_item(bytes(key), salt)
         alert = self._alert(
@@ -68,18 +68,18 @@ class LibtorrentNode:
         return (value if isinstance(value, bytes) else None), int(alert.seq)
 
     def announce(self, info_hash: Target, port: int) -> None:
-        """Begin to announce; libtorrent does not say when it is done."""
+        """Start to announce; libtorrent does not report the end."""
         self.session.dht_announce(self._lt.sha1_hash(bytes(info_hash)), port, 0)
 
     def peers(self, info_hash: Target) -> set[SocketAddr]:
-        """Return the peers of the first answer that has some."""
+        """Return the peers of the first answer that contains any."""
         self.session.pop_alerts()
         self.session.dht_get_peers(self._lt.sha1_hash(bytes(info_hash)))
         alert = self._alert(lambda alert: isinstance(alert, self._lt.dht_get_peers_reply_alert))
         return {SocketAddr(host, port) for host, port in alert.peers()}
 
     def silence(self) -> None:
-        """Answer nobody from now on."""
+        """Answer no queries from now on."""
         self.session.apply_settings({"enable_dht": False})
 
     def contacts(self) -> int:
@@ -102,7 +102,10 @@ class LibtorrentNode:
 def libtorrent_net(
     hosts: list[str], settings: dict[str, Any] = TOLERANT, contacts: int = 8
 ) -> Iterator[list[LibtorrentNode]]:
-    """Start a node per host and introduce all to each other: a router never enters the tables."""
+    """Start a node per host and introduce all to each other.
+
+    This is needed because bootstrap routers never enter the routing tables.
+    """
     nodes = [LibtorrentNode(host, settings) for host in hosts]
     for node in nodes:
         for other in nodes:
@@ -118,7 +121,7 @@ def libtorrent_net(
 
 
 def expanded(seed: bytes) -> bytes:
-    """libtorrent signs with the 64-byte expanded key, not with seed and public key."""
+    """Return the 64-byte expanded key, which libtorrent uses to sign."""
     digest = bytearray(hashlib.sha512(seed).digest())
     digest[0] &= 248
     digest[31] = digest[31] & 63 | 64

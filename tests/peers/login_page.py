@@ -1,6 +1,8 @@
-"""A captive portal: sends whoever asks by HTTP to its login page. Says so in a line, ends with stdin.
+"""A captive portal: redirects every HTTP request to its login page.
 
-python tests/peers/login_page.py 10.201.2.1 80
+Prints a line when it is ready, and ends with stdin.
+
+    python tests/peers/login_page.py 10.201.2.1 80
 """
 
 import sys
@@ -16,7 +18,7 @@ class Portal(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
-        """Be silent."""
+        """Log nothing."""
 
 
 if __name__ == "__main__":

@@ -7,8 +7,9 @@
         await a.publish(TOPIC, b"hello")
         assert await b.received(TOPIC) == b"hello"
 
-Every line the peer prints is kept in `events`. `wait` takes the first fitting event that nobody has taken
-yet: the order of waits is free and nothing is missed between two of them. Works on asyncio and on trio.
+Every line the peer prints is kept in `events`. `wait` takes the first matching event that no earlier call has
+taken, so waits may come in any order and no event between two of them is missed. Works on asyncio and on
+trio.
 """
 
 import base64
@@ -25,12 +26,12 @@ import anyio
 from anyio.abc import ByteReceiveStream, Process
 from blake3 import blake3
 
-DEADLINE_S = 10.0  # loopback answers in milliseconds; two loaded cores need the rest
-START_S = 20.0  # a peer with a relay measures for 3 s before it is ready
-CLOSE_S = 10.0  # the peer itself gives up closing after 9 s
-EOF_S = 5.0  # after EOF it is gone within 0.5 s
+DEADLINE_S = 10.0  # loopback answers in milliseconds; the rest is for two busy cores
+START_S = 20.0  # a peer with a relay measures latencies for 3 s before it is ready
+CLOSE_S = 10.0  # the peer itself stops waiting after 9 s
+EOF_S = 5.0  # after EOF it exits within 0.5 s
 
-Event = dict[str, Any]  # one JSON line; its shape is documented in iroh-peer/src
+Event = dict[str, Any]  # one JSON line; its format is documented in iroh-peer/src
 Scope = Literal["swarm", "neighbors"]
 
 
@@ -39,13 +40,13 @@ class PeerError(Exception):
 
 
 class PeerTimeout(AssertionError):
-    """Nothing fitting came in time; the text shows what came instead."""
+    """No matching event came in time; the text shows the other events."""
 
 
 def binary(name: str = "iroh-peer") -> Path:
-    """Where tests/peers/build_rust_peers.sh put the program; KUKURI_RUST_PEER names another iroh-peer.
+    """Return the program built by tests/peers/build_rust_peers.sh; KUKURI_RUST_PEER names another iroh-peer.
 
-    FileNotFoundError says how to build it.
+    FileNotFoundError explains how to build it.
     """
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     target = Path(os.environ.get("CARGO_TARGET_DIR") or cache / "kukuri-sidecar" / "cargo-target")
@@ -86,16 +87,16 @@ async def rust_peer(
     rust_log: str = "warn",
     prefix: Sequence[str] = (),
 ) -> AsyncIterator["RustPeer"]:
-    """Start a peer, `prefix` before its command, and wait until it is bound.
+    """Start a peer, with `prefix` before its command, and wait until its socket is bound.
 
-    `relay_certificate` is what a relay told that tells public addresses, too. A `quiet` peer tells of no
-    messages.
+    `relay_certificate` is the certificate of a relay that also reports public addresses. A `quiet` peer
+    reports no messages.
 
     It publishes its addresses at the pkarr relay `publish` and looks peers up at `pkarr` and `dns`
-    (`ip:port/origin`); without any of them it knows only what it is told. It is reachable at `relay`,
-    which must serve it, and with `relay_only` nowhere else.
+    (`ip:port/origin`); without any of them it knows only the addresses it is given. It is reachable at
+    `relay`, which must serve it, and with `relay_only` nowhere else.
 
-    At the end close its stdin, then kill it by its own handle.
+    At the end its stdin is closed; if it does not exit, it is killed.
     """
     command = [*prefix, str(binary()), "--bind", bind]
     if secret_hex is not None:
@@ -122,7 +123,7 @@ async def rust_peer(
 
 @asynccontextmanager
 async def running(command: Sequence[str], rust_log: str = "warn") -> AsyncIterator["RustPeer"]:
-    """Run one of our Rust programs that say `ready` first, read lines and end at EOF."""
+    """Run one of our Rust programs, which print `ready` first, read lines and end at EOF."""
     process = await anyio.open_process(command, env={**os.environ, "RUST_LOG": rust_log})
     peer = RustPeer(process)
     try:
@@ -146,7 +147,7 @@ async def running(command: Sequence[str], rust_log: str = "warn") -> AsyncIterat
 
 @dataclass(slots=True, eq=False)
 class RustPeer:
-    """One running peer. Commands wait for their answer and raise PeerError when it is an error."""
+    """One running peer. Commands wait for the response and raise PeerError if it is an error."""
 
     process: Process
     ready: Event = field(default_factory=dict)
@@ -158,37 +159,37 @@ class RustPeer:
 
     @property
     def endpoint_id(self) -> str:
-        """64 hex digits."""
+        """Return the endpoint id, 64 hex digits."""
         return str(self.ready["endpoint_id"])
 
     @property
     def ticket(self) -> str:
-        """`endpoint…`, with the loopback address in it."""
+        """Return an `endpoint…` ticket with the loopback address."""
         return str(self.ready["ticket"])
 
     @property
     def address(self) -> str:
-        """`<endpoint id>@127.0.0.1:<port>`: what `bootstrap` lists and the sidecar take."""
+        """Return `<endpoint id>@127.0.0.1:<port>`, the format for `bootstrap` and for sidecars."""
         return f"{self.endpoint_id}@{self.ready['addresses'][0]}"
 
     @property
     def port(self) -> int:
-        """The UDP port of the first socket."""
+        """Return the UDP port of the first socket."""
         return int(str(self.ready["addresses"][0]).rpartition(":")[2])
 
     # Commands
 
     async def join(self, topic_id: str, bootstrap: Sequence[str] = ()) -> bool:
-        """Join, or send Join to more peers; true when the topic is new. Does not wait for a neighbour."""
+        """Join, or send Join to more peers; return true if the topic is new. Does not wait for a neighbor."""
         answer = await self.command("join", topic_id=topic_id, bootstrap=list(bootstrap))
         return bool(answer["created"])
 
     async def leave(self, topic_id: str) -> None:
-        """Say goodbye to the topic."""
+        """Leave the topic, with a message to the neighbors."""
         await self.command("leave", topic_id=topic_id)
 
     async def publish(self, topic_id: str, content: bytes, scope: Scope = "swarm") -> None:
-        """Hand one message to gossip. Upstream calls this a success even when nobody can get it."""
+        """Pass one message to gossip, which reports success even when no peer can receive it."""
         text = base64.b64encode(content).decode()
         await self.command("publish", topic_id=topic_id, payload_b64=text, scope=scope)
 
@@ -202,31 +203,31 @@ class RustPeer:
         return payloads(seed, count, size)
 
     async def add_address(self, peer: str) -> None:
-        """Teach it addresses of a peer (`id@host:port` or a ticket) without dialling."""
+        """Tell it addresses of a peer (`id@host:port` or a ticket) without dialling."""
         await self.command("add_address", peer=peer)
 
     async def neighbors(self, topic_id: str) -> list[str]:
-        """The ids of the present neighbours, sorted."""
+        """Return the ids of the current neighbors, sorted."""
         answer = await self.command("neighbors", topic_id=topic_id)
         return [str(peer) for peer in answer["neighbors"]]
 
     async def connect_probe(
         self, peer: str, alpn: str = "/iroh-gossip/1", *, timeout_s: float = 5.0, hold_s: float = 0.0
     ) -> Event:
-        """Dial at endpoint level and hang up after `hold_s`. PeerError carries the QUIC or TLS reason."""
+        """Dial without gossip and disconnect after `hold_s`. PeerError carries the QUIC or TLS reason."""
         fields = {"timeout_ms": round(timeout_s * 1000), "hold_ms": round(hold_s * 1000)}
         return await self.command("connect_probe", within_s=timeout_s + 1, peer=peer, alpn=alpn, **fields)
 
     async def stats(self) -> Event:
-        """`connections {opened, closed, live}`, `topics`, the non-zero `gossip` and `endpoint` counters."""
+        """Return `connections {opened, closed, live}`, `topics`, and the non-zero counters."""
         return await self.command("stats")
 
     async def close(self) -> None:
-        """Leave all topics and close the endpoint; the process stays."""
+        """Leave all topics and close the endpoint; the process continues."""
         await self.command("close", within_s=CLOSE_S)
 
     def kill(self) -> None:
-        """Vanish without a goodbye, as in a crash."""
+        """Kill the process without a goodbye, as in a crash."""
         self.process.kill()
 
     async def command(self, name: str, *, within_s: float = DEADLINE_S, **fields: object) -> Event:
@@ -276,7 +277,7 @@ class RustPeer:
         return [content(event) for event in taken]
 
     async def take(self, fits: Callable[[Event], bool], what: str, within_s: float = DEADLINE_S) -> Event:
-        """Take the first untaken event that fits."""
+        """Take the first matching event that no earlier call has taken."""
         start = 0
         with anyio.move_on_after(within_s):
             while True:
@@ -290,7 +291,7 @@ class RustPeer:
         raise PeerTimeout(self._story(f"{what} within {within_s} s"))
 
     async def wait_log(self, text: str, *, within_s: float = DEADLINE_S) -> str:
-        """The first stderr line that contains `text`; start the peer with a fitting `rust_log`."""
+        """Return the first stderr line that contains `text`; `rust_log` must enable it."""
         with anyio.move_on_after(within_s):
             while True:
                 for line in self.log:
@@ -300,7 +301,7 @@ class RustPeer:
         raise PeerTimeout(self._story(f"log line with {text!r} within {within_s} s"))
 
     def seen(self, name: str, **fields: object) -> list[Event]:
-        """All events so far of this name with these values, taken or not."""
+        """Return all events so far of this name with these values, taken or not."""
         return [
             event
             for event in self.events
@@ -340,7 +341,7 @@ class RustPeer:
         self._wake()
 
     async def _end(self) -> None:
-        """EOF on stdin is the polite end; the caller kills what is left."""
+        """Close stdin and wait for the exit; the caller kills the process if it does not exit."""
         assert self.process.stdin is not None
         await self.process.stdin.aclose()
         with anyio.move_on_after(EOF_S):
@@ -348,7 +349,7 @@ class RustPeer:
 
 
 def content(event: Event) -> bytes:
-    """The payload of a `received` event."""
+    """Return the payload of a `received` event."""
     return base64.b64decode(event["payload_b64"])
 
 

@@ -12,7 +12,7 @@ ORIGIN = "records.test."
 
 @dataclass(frozen=True, slots=True)
 class RecordServer:
-    """A pkarr relay (`url`) and the DNS server (`dns`, `ip:port`) that gives out what it keeps."""
+    """A pkarr relay (`url`) and the DNS server (`dns`, `ip:port`) that serves its records."""
 
     url: str
     dns: str
@@ -20,7 +20,7 @@ class RecordServer:
     relay_url: str | None = None
 
     def config(self, *, pkarr: bool = False, dns: bool = False) -> Json:
-        """What a sidecar on loopback needs to use these servers and nothing else."""
+        """Return the configuration of a sidecar on loopback that uses only these servers."""
         return {
             **LOOPBACK,
             "enable_dht": False,
@@ -33,7 +33,7 @@ class RecordServer:
 
 @asynccontextmanager
 async def record_server(*arguments: str) -> AsyncIterator[RecordServer]:
-    """Start ours."""
+    """Start our server."""
     arguments = ("--dns", "127.0.0.1:0", "--origin", ORIGIN, *arguments)
     async with serving("pkarr-relay", *arguments) as served:
         (http,), (dns,) = served.line["addresses"], served.line["dns_addresses"]

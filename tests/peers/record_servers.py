@@ -12,9 +12,11 @@ from peers.record_server import RecordServer
 async def real_servers(
     dht: Sequence[str] = (), *, limit: bool = False, bind: str = "127.0.0.1", prefix: Sequence[str] = ()
 ) -> AsyncIterator[RecordServer]:
-    """n0's server; with `dht` (bootstrap nodes) also a pkarr relay at `relay_url`, which keeps records there.
+    """Run n0's server.
 
-    `limit` switches on the limit of writes that n0's public server has. `prefix` goes before the command.
+    With `dht` (bootstrap nodes) also a pkarr relay at `relay_url` that stores records there.
+
+    `limit` enables the write limit of n0's public server. `prefix` goes before the command.
     """
     with TemporaryDirectory() as directory:
         command = [*prefix, str(binary("record-servers")), directory, "--bind", bind]

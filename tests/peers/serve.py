@@ -1,4 +1,4 @@
-"""Run one of `kukuri-sidecar serve`'s modes beside a test.
+"""Run one of the servers of `kukuri-sidecar serve` beside a test, always from the sources.
 
 async with serving("pkarr-relay") as relay:
     url = f"http://{relay.line['addresses'][0]}"
@@ -6,6 +6,7 @@ async with serving("pkarr-relay") as relay:
 
 import json
 import os
+import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -13,14 +14,14 @@ from dataclasses import dataclass
 import anyio
 from anyio.abc import Process
 
-from peers.sidecar import DEADLINE_S, ROOT, Json, command
+from peers.sidecar import DEADLINE_S, ROOT, Json
 
 START_S = 120.0  # 500 DHT nodes take 15 s of one core, and the machine is shared
 
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """A running server and the line it began with."""
+    """A running server and its first output line."""
 
     process: Process
     line: Json
@@ -28,9 +29,12 @@ class Served:
 
 @asynccontextmanager
 async def serving(mode: str, *arguments: str, prefix: Sequence[str] = ()) -> AsyncIterator[Served]:
-    """Start it, `prefix` before its command, and wait until it serves; at the end it must leave by itself."""
+    """Start it, with `prefix` before its command, and wait until it is ready.
+
+    At the end it must exit by itself.
+    """
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-    program = [*prefix, *command(), "serve", mode, *arguments]
+    program = [*prefix, sys.executable, "-m", "kukuri_sidecar", "serve", mode, *arguments]
     process = await anyio.open_process(program, env=environment, stderr=None)
     assert process.stdin is not None
     assert process.stdout is not None

@@ -5,8 +5,8 @@
         await a.call("topic.join", topic="demo")
         await a.wait("topic.state", state="isolated")
 
-Every event is kept in `events`; `wait` takes the first fitting one that nobody has taken yet. By default the
-unfrozen program runs; KUKURI_SIDECAR_BIN or `frozen=True` chooses the binary.
+Every event is kept in `events`; `wait` takes the first matching one that no earlier call has taken. By
+default the program runs from sources; KUKURI_SIDECAR_BIN or `frozen=True` selects the binary.
 """
 
 import base64
@@ -27,20 +27,21 @@ import produced
 
 ROOT = Path(__file__).parents[2]
 BINARY = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
-DEADLINE_S = 30.0  # only failures wait so long; ten processes that start on two busy cores take over 10 s
+PATIENCE = float(os.environ.get("PATIENCE", 1))  # how much slower than a sidecar of this system it may be
+DEADLINE_S = 30.0 * PATIENCE  # only failures wait so long; ten that start on two busy cores take over 10 s
 LOOPBACK = {  # nothing leaves the machine, not even a look-up of the public bootstrap hosts
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
     "dht": {"bootstrap_nodes": []},
     "dns": {"origins": []},
     "pkarr": {"relays": []},
-    "enable_local": False,  # else tests that run beside each other meet
+    "enable_local": False,  # otherwise tests that run in parallel find each other
 }
 
-Json = dict[str, Any]  # what JSON holds
+Json = dict[str, Any]  # any JSON object
 
 
 class RpcError(Exception):
-    """An error answer; `kind` is what hosts switch on."""
+    """An error response; hosts switch on `kind`."""
 
     def __init__(self, error: Json) -> None:
         super().__init__(f"{error['code']} {error['message']} {error.get('data')}")
@@ -52,14 +53,14 @@ class RpcError(Exception):
 
 @cache
 def declared_errors(method: str) -> frozenset[str]:
-    """Return the kinds that the contract lets a method answer."""
+    """Return the error kinds that the API documents for a method."""
     document = json.loads((ROOT / "rpc-schema" / "openrpc.json").read_text())
     own = [error for one in document["methods"] if one["name"] == method for error in one["errors"]]
     return frozenset(error["$ref"].rpartition("/")[2] for error in [*own, *document["x-common-errors"]])
 
 
 def command(frozen: bool = False) -> list[str]:
-    """How to start the sidecar; a missing binary is a failure, never a skip."""
+    """Return the command that starts the sidecar; a missing binary fails the test instead of skipping it."""
     if chosen := os.environ.get("KUKURI_SIDECAR_BIN"):
         return [chosen]
     if frozen:
@@ -77,9 +78,9 @@ async def sidecar(
     prefix: Sequence[str] = (),
     line: Sequence[str] | None = None,
 ) -> AsyncIterator["Sidecar"]:
-    """Start a sidecar, ``prefix`` before its command; at the end close its stdin, see it leave by itself.
+    """Start a sidecar, with ``prefix`` before its command.
 
-    ``line`` is another command that runs one.
+    At the end its stdin is closed, and it must exit by itself. ``line`` is another command that runs one.
     """
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar"), **(env or {})}
     program = command(frozen) if line is None else line
@@ -138,11 +139,11 @@ class Sidecar:
 
     @property
     def address(self) -> str:
-        """`<endpoint id>@127.0.0.1:<port>`."""
+        """Return `<endpoint id>@127.0.0.1:<port>`."""
         return f"{self.endpoint_id}@{self.info['addresses'][0]['address']}"
 
     async def initialize(self, *, config: Json | None = None, **options: Any) -> Json:
-        """Subscribe to everything, then open a node on loopback; ephemeral unless a data_dir is given."""
+        """Subscribe to all events, then open a node on loopback; ephemeral unless a data_dir is given."""
         await self.call("events.subscribe")
         if "data_dir" not in options:
             options.setdefault("ephemeral", True)
@@ -152,12 +153,12 @@ class Sidecar:
         return answer
 
     async def call(self, method: str, **params: Any) -> Json:
-        """Send a request and return its result; RpcError when the answer is an error."""
+        """Send a request and return its result; raises RpcError for an error response."""
         return await self.answer(await self.send(method, **params))
 
     async def send(self, method: str, **params: Any) -> int:
-        """Send a request without waiting; `answer` takes its id."""
-        self._last_id = request_id = self._last_id + 1  # others may send meanwhile
+        """Send a request without waiting; pass the returned id to `answer`."""
+        self._last_id = request_id = self._last_id + 1  # other tasks may send meanwhile
         self._asked[request_id] = method
         request = {"jsonrpc": "2.0", "id": request_id, "method": method, "params": params}
         await self.send_raw(json.dumps(request).encode() + b"\n")
@@ -178,11 +179,11 @@ class Sidecar:
         return answer["result"]
 
     def stop_reading(self) -> None:
-        """Leave what the sidecar writes in its pipe, as a host does that hangs."""
+        """Leave the sidecar's output in the pipe, like a host that hangs."""
         self._may_read = anyio.Event()
 
     def read_on(self) -> None:
-        """Read again."""
+        """Resume reading."""
         self._may_read.set()
 
     async def join(self, topic_id: str, *bootstrap: str, **more: Any) -> Json:
@@ -206,7 +207,7 @@ class Sidecar:
         return [await self.answer(request["id"]) for request in requests]
 
     async def wait(self, type_: str, timeout_s: float = DEADLINE_S, **fields: Any) -> Json:
-        """Take the first fitting event that nobody has taken yet."""
+        """Take the first matching event that no earlier call has taken."""
 
         def find() -> Json | None:
             for event in self._untaken:
@@ -221,7 +222,7 @@ class Sidecar:
         return event
 
     def messages(self, topic_id: str) -> list[bytes]:
-        """Every payload delivered in the topic so far, in order."""
+        """Return every payload delivered in the topic so far, in order."""
         return [
             base64.b64decode(event["payload_b64"])
             for event in self.events
@@ -229,7 +230,7 @@ class Sidecar:
         ]
 
     async def wait_messages(self, topic_id: str, count: int, timeout_s: float = 30.0) -> list[bytes]:
-        """Wait until `count` messages of the topic are there; the error says how many came."""
+        """Wait until `count` messages of the topic have arrived; the error says how many came."""
         with anyio.move_on_after(timeout_s):
             while len(self.messages(topic_id)) < count:
                 await self._changed.wait()

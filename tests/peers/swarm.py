@@ -1,4 +1,4 @@
-"""Sidecars and real Rust nodes as processes of one swarm, behind one face; their logs become a history.
+"""Sidecars and real Rust nodes as processes in one swarm, with one interface; their logs form a history.
 
 async with swarm(rusts=5, sidecars=5) as members:
     await form(members)
@@ -28,7 +28,7 @@ from peers.sidecar import RpcError, Sidecar, node
 
 TOPIC = "5c" * 32
 NAME_DIGITS = 10  # of the endpoint id; enough to tell members apart
-MUTUAL_S = 5.0  # after a storm of joins most neighbourships are mutual at once
+MUTUAL_S = 5.0  # after many simultaneous joins most neighbor relations are mutual at once
 
 
 @dataclass(eq=False)
@@ -61,10 +61,10 @@ class Member:
             await self.host.join(TOPIC, bootstrap)
 
     async def publish(self, payload: bytes) -> None:
-        """Publish, with confirmation where there is one; a refusal is counted and is no promise."""
+        """Publish, with confirmation if the member supports it; a refused message is only counted."""
         fact = Published(time.time(), self.name, payload)
         self._contents[blake3(payload).hexdigest()] = payload
-        with anyio.CancelScope(shield=True):  # what is asked for shall be in the log
+        with anyio.CancelScope(shield=True):  # every sent message must be recorded
             try:
                 if isinstance(self.host, Sidecar):
                     await self.host.publish(TOPIC, payload, confirm=True)
@@ -73,25 +73,26 @@ class Member:
             except (RpcError, PeerError):
                 self.refused += 1
             except (AssertionError, anyio.BrokenResourceError):
-                self.published.append(fact)  # killed or frozen before it answered: it may have sent it
+                # Killed or frozen before it answered: the message may have been sent.
+                self.published.append(fact)
                 raise
             else:
                 self.published.append(fact)
 
     async def neighbors(self) -> set[str]:
-        """Return the names of its neighbours."""
+        """Return the names of its neighbors."""
         if isinstance(self.host, Sidecar):
             (topic,) = (await self.host.call("topic.list"))["topics"]
             return {peer[:NAME_DIGITS] for peer in topic["neighbors"]}
         return {peer[:NAME_DIGITS] for peer in await self.host.neighbors(TOPIC)}
 
     def kill(self) -> None:
-        """Power off."""
+        """Kill the process."""
         self.killed_at = time.time()
         self.host.process.kill()
 
     def stop(self) -> None:
-        """Freeze: sockets stay open, nothing is read or answered."""
+        """Freeze the process: sockets stay open, but nothing is read or answered."""
         self.is_stopped = True
         self.host.process.send_signal(signal.SIGSTOP)
 
@@ -100,7 +101,7 @@ class Member:
         self.host.process.send_signal(signal.SIGCONT)
 
     def facts(self) -> Iterator[Fact]:
-        """Everything that the process told, as facts; what it tried to say after its death is left out."""
+        """Return everything that the process reported, as facts, except reports after its death."""
         yield from self.published
         for event in list(self.host.events):
             fact = self._sidecar_fact(event) if "type" in event else self._rust_fact(event)
@@ -136,9 +137,9 @@ class Member:
 
 @asynccontextmanager
 async def swarm(*, rusts: int, sidecars: int, halves: Halves | None = None) -> AsyncIterator[list[Member]]:
-    """Start the processes, Rust first; whatever becomes of the test, all of them end.
+    """Start the processes, Rust nodes first; all of them end with the block.
 
-    On loopback, or every second one in the same of two ``halves``.
+    They run on loopback, or alternate between the two ``halves``.
     """
     members: list[Member] = []
     async with AsyncExitStack() as stack:
@@ -168,10 +169,10 @@ def _sidecar_place(halves: Halves | None, number: int) -> dict[str, Any]:
 
 
 async def form(members: Sequence[Member], within_s: float = 20.0) -> None:
-    """Let everybody join through the first; return when each has a neighbour, and those count it as one.
+    """Let all members join through the first; return when each has a neighbor that agrees.
 
-    One is not a mistake: a random walk of a ForwardJoin may end where the newcomer is a neighbour already.
-    Rust nodes may disagree for ever about who is whose neighbour, so that this is not awaited for long.
+    One-sided relations occur: the random walk of a ForwardJoin may end at an existing neighbor. Rust nodes
+    may disagree permanently, so the wait for agreement is short.
     """
     first, *others = members
     await first.join()
@@ -191,7 +192,7 @@ async def form(members: Sequence[Member], within_s: float = 20.0) -> None:
 
 @asynccontextmanager
 async def talking(members: Sequence[Member], label: str, *, every_s: float) -> AsyncIterator[None]:
-    """Let every living member publish now and then."""
+    """Let every live member publish periodically."""
 
     async def talk(member: Member) -> None:
         number = 0
@@ -217,7 +218,7 @@ def history_of(members: Sequence[Member]) -> History:
 
 
 async def until_complete(members: Sequence[Member], since: float, within_s: float) -> bool:
-    """Wait until everybody alive has what survivors published from ``since`` on; say whether that came."""
+    """Wait until all live members have the survivors' messages since ``since``; return whether they do."""
     with anyio.move_on_after(within_s):
         while any(fact.at >= since for fact in history_of(members).incomplete()):  # noqa: ASYNC110
             await anyio.sleep(0.5)
@@ -225,14 +226,14 @@ async def until_complete(members: Sequence[Member], since: float, within_s: floa
     return False
 
 
-# --- logs of the Rust nodes ------------------------------------------------------------------------------
+# --- logs of the Rust nodes ---------------------------------------------------------------------------------
 
-# Everything that differs from run to run: times, ids, addresses, numbers.
+# Parts that differ from run to run: times, ids, addresses, numbers.
 _VARIABLE = re.compile(r"\b[0-9a-f]{10,64}\b|\b\d[\d.:TZ-]*\S*|\[::\S*")
 
 
 def complaints(members: Sequence[Member]) -> set[str]:
-    """Return the kinds of lines that Rust nodes wrote at RUST_LOG=warn, without what varies."""
+    """Return the distinct lines that Rust nodes logged at RUST_LOG=warn, without the variable parts."""
     found = set()
     for member in members:
         if isinstance(member.host, RustPeer):

@@ -25,9 +25,9 @@ async def tracker_dht(bind: str, bootstrap: str | None = None) -> AsyncIterator[
 async def tracker_node(
     *, dht: str, lookup: Sequence[str] = (), rust_log: str = "warn"
 ) -> AsyncIterator[RustPeer]:
-    """Run an iroh-gossip node whose DHT client takes the IP ``dht`` for every public bootstrap host.
+    """Run an iroh-gossip node whose DHT client uses the IP ``dht`` for every public bootstrap host.
 
-    With ``lookup`` it publishes where it is in the DHT of these nodes, and finds others there by their ids.
+    With ``lookup`` it publishes its addresses in the DHT of these nodes, and finds others there by id.
     """
     more = ["--lookup", ",".join(lookup)] if lookup else []
     async with running([str(binary("tracker-peer")), "node", "--dht", dht, *more], rust_log) as peer:

@@ -1,4 +1,4 @@
-"""The sidecar as it runs on a machine whose clock is so many seconds ahead.
+"""Runs the sidecar as on a machine whose clock is ahead by a number of seconds.
 
 python tests/peers/wrong_clock.py 600
 """

@@ -1,4 +1,4 @@
-"""A cap holds for all bytes together, promised or found in the totals, and none counts twice."""
+"""A bandwidth cap covers reserved and measured bytes, and counts none of them twice."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ BURST = int(BURST_S * RATE)
 
 @pytest.mark.parametrize(("passed", "waits"), [(BURST - 1, False), (BURST, False), (BURST + 1, True)])
 def test_the_burst_is_exact(passed: int, waits: bool) -> None:
-    """What passed before does not count."""
+    """Bytes before the start do not count."""
     assert (Allowance(RATE, total=500).wait_s(500 + passed, now=1.0) > 0) is waits
 
 

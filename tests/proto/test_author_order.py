@@ -12,7 +12,7 @@ Order = AuthorOrder[str, int]
 
 
 def take(order: Order, *numbers: int, key: str = "a", now: float = 0.0) -> list[int]:
-    """The items are the numbers."""
+    """Add items that equal their numbers; return the ready ones."""
     return [ready for number in numbers for ready in order.take(key, number, number, 1, now)]
 
 
@@ -28,7 +28,7 @@ def test_what_comes_too_early_waits_for_the_one_before() -> None:
     assert len(order) == 2
     assert take(order, 2) == [2, 3, 4]
     assert len(order) == 0
-    assert order.on_deadline(order.deadline()) == []  # nothing is left of the wait
+    assert order.on_deadline(order.deadline()) == []  # no deadline remains
 
 
 @pytest.mark.parametrize(("later", "is_given_up"), [(0.199, False), (0.2, True), (0.201, True)])
@@ -37,7 +37,7 @@ def test_a_gap_is_given_up_after_a_fifth_of_a_second(later: float, *, is_given_u
     assert take(order, 1, 4, 3, 6, now=10.0) == [1]
     assert order.deadline() == 10.0 + HOLD_S
     assert order.on_deadline(10.0 + later) == ([3, 4, 6] if is_given_up else [])
-    assert take(order, 2, now=11.0) == ([2] if is_given_up else [2, 3, 4])  # late is better than never
+    assert take(order, 2, now=11.0) == ([2] if is_given_up else [2, 3, 4])  # a late item is still delivered
     if is_given_up:
         assert take(order, 5, 7, now=11.0) == [5, 7]
 
@@ -128,6 +128,6 @@ def test_everything_comes_once_in_order_and_never_later_than_a_fifth_of_a_second
     for key in "ab":
         mine = [number for author, number in released if author == key]
         late = [b for a, b in pairwise(mine) if b < a]
-        # Only what came after its gap had been given up stands out of order.
+        # Only items that arrived after their gap had been given up are out of order.
         for number in late:
             assert any(given_at[key, other] <= came[key, number] for other in mine if other > number)

@@ -19,7 +19,7 @@ def test_a_pause_stays_within_its_bounds(failures: int, least: float, factor: fl
 
 
 class Extreme:
-    """Chance at its ends."""
+    """A random generator that returns an extreme value."""
 
     def __init__(self, value: float) -> None:
         self.value = value

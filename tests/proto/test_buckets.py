@@ -32,7 +32,7 @@ def test_more_than_the_burst_never_comes() -> None:
 def test_no_window_exceeds_burst_and_rate(
     rate: float, burst: float, start: float, steps: list[float]
 ) -> None:
-    """However often it is asked, from any moment on: at most the burst, plus the rate times the time."""
+    """For any sequence of requests and any period: at most the burst plus rate times duration."""
     bucket = TokenBucket(rate, burst)
     now = start
     taken: list[float] = []
@@ -46,7 +46,7 @@ def test_no_window_exceeds_burst_and_rate(
 
 @given(rate=RATES, burst=BURSTS, start=STARTS)
 def test_the_rate_is_reached(rate: float, burst: float, start: float) -> None:
-    """Who waits as long as told gets a token each time: no more than one per 1/rate, and no less."""
+    """A caller that waits as told gets a token each time: one per 1/rate, no more and no less."""
     bucket = TokenBucket(rate, burst)
     assert bucket.take(start, burst)
     now = start
@@ -60,7 +60,7 @@ def test_the_rate_is_reached(rate: float, burst: float, start: float) -> None:
 def test_the_wait_is_exact(
     rate: float, burst: float, start: float, steps: list[float], tokens: float
 ) -> None:
-    """At the promised moment the tokens are there, a moment before they are not, asking in between or not."""
+    """The tokens are available at the returned time and not earlier, whatever is requested in between."""
     bucket = TokenBucket(rate, burst)
     now = start
     for step in steps:

@@ -14,7 +14,7 @@ KEYS = st.integers(0, 5)
 TIMES = st.sampled_from([0.0, 0.1, 0.3, 1.0, 1.5, 7.0]) | st.floats(0, 10)
 
 
-# --- Timers --------------------------------------------------------------------------------------------
+# --- timers -------------------------------------------------------------------------------------------------
 
 
 def _drain(timers: Timers[int], now: float) -> list[int]:
@@ -28,7 +28,7 @@ def test_equal_times_fire_in_the_order_they_were_set() -> None:
     timers: Timers[int] = Timers()
     for key in (3, 1, 2):
         timers.set(key, 1.0)
-    timers.set(3, 1.0)  # set again: now the last
+    timers.set(3, 1.0)  # set again, so now the last
     assert _drain(timers, 1.0) == [1, 2, 3]
 
 
@@ -61,7 +61,7 @@ def test_keys_need_no_order_of_their_own() -> None:
 
 @pytest.mark.parametrize("keys", [1, 10, 1000])
 def test_a_timer_that_is_set_anew_all_the_time_takes_no_room(keys: int) -> None:
-    """An idle timer is set again with every packet of a peer: 1,000/s towards 30 s ahead."""
+    """An idle timer is set again with every packet of a peer: 1,000/s, each 30 s ahead."""
     timers: Timers[int] = Timers()
     for i in range(20_000):
         timers.set(i % keys, 30.0 + i / 1000)
@@ -71,7 +71,7 @@ def test_a_timer_that_is_set_anew_all_the_time_takes_no_room(keys: int) -> None:
 
 
 class TimersAgainstAModel(RuleBasedStateMachine):
-    """Every sequence of calls behaves as a list sorted by (time, order of setting)."""
+    """Every sequence of calls behaves like a list sorted by (time, order of setting)."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -118,7 +118,7 @@ TestTimersAgainstAModel = TimersAgainstAModel.TestCase
 TestTimersAgainstAModel.settings = settings(max_examples=50, stateful_step_count=30)
 
 
-# --- OrderedSet ----------------------------------------------------------------------------------------
+# --- OrderedSet ---------------------------------------------------------------------------------------------
 
 
 @given(st.lists(st.tuples(st.booleans(), st.binary(max_size=2))))
@@ -156,7 +156,7 @@ def test_an_ordered_set_gives_up_its_oldest_first() -> None:
     assert repr(OrderedSet([2, 1])) == "OrderedSet([2, 1])"
 
 
-# --- chance --------------------------------------------------------------------------------------------
+# --- random choice ------------------------------------------------------------------------------------------
 
 
 @given(st.lists(st.integers(), unique=True), st.integers(-3, 12), st.integers(0, 2**32))

@@ -1,4 +1,4 @@
-"""QUIC or KRPC, by the first bytes."""
+"""Distinguish QUIC from KRPC by the first bytes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.demux import CID_BYTES, Kind, classify
         (b"d2:ip6:abcdef1:rd2:id20:aaaaaaaaaaaaaaaaaaaaee", Kind.KRPC),
         (b"\xc0\x00\x00\x00\x01\x08", Kind.QUIC),
         (b"\x40" + bytes(30), Kind.QUIC),
-        (b"d\xff" + bytes(30), Kind.QUIC),  # 0x64 with a connection id that is no length digit
+        (b"d\xff" + bytes(30), Kind.QUIC),  # 0x64 and a connection id that starts with no digit
         (b"d1234567" + bytes(30), Kind.KRPC),
         (b"\x00\x00", Kind.UNKNOWN),
         (b"\x3f" + bytes(30), Kind.UNKNOWN),

@@ -1,4 +1,4 @@
-"""A port at a router: asked for in vain, given, renewed, lost; whatever the router says."""
+"""A port mapping at a router: requested in vain, granted, renewed, lost; with any answer of the router."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ def lease() -> PortLease:
 def answer(
     request: bytes, external: SocketAddr = OUTSIDE, lifetime_s: int = LEASE_S, result: int = 0
 ) -> bytes:
-    """What a PCP router says to a request (RFC 6887 sections 7.2 and 11.1)."""
+    """Return a PCP router's answer to a request (RFC 6887 sections 7.2 and 11.1)."""
     head = bytes([2, 0x81, 0, result]) + lifetime_s.to_bytes(4, "big") + bytes(16)
     host = bytes(10) + b"\xff\xff" + external.packed
     return head + request[24:42] + external.port.to_bytes(2, "big") + host
 
 
 def mapped(port: int, lifetime_s: int) -> bytes:
-    """What a NAT-PMP router says (RFC 6886 section 3.3)."""
+    """Return a NAT-PMP router's answer (RFC 6886 section 3.3)."""
     head = bytes.fromhex("00 81 0000 00000001") + PORT.to_bytes(2, "big")
     return head + port.to_bytes(2, "big") + lifetime_s.to_bytes(4, "big")
 
@@ -53,7 +53,7 @@ def test_it_is_renewed_at_half_its_life_and_given_back() -> None:
 
 
 def run_out(one: PortLease, now: float) -> tuple[float, int]:
-    """Let nobody answer until the lease is over; return when that is, and how often the router was asked."""
+    """Let the router stay silent until the lease expires; return that time and the number of requests."""
     asked, external = 0, one.external
     while True:
         assert one.external == external
@@ -122,7 +122,7 @@ def test_no_router_makes_us_hurry_or_sleep(lifetime_s: int, pause_s: float) -> N
 
 @given(st.lists(st.binary(max_size=70) | st.sampled_from([KNOWS_NO_PCP, HOST, mapped(7, 1), mapped(0, 9)])))
 def test_whatever_a_router_says(answers: list[bytes]) -> None:
-    """It is ignored or ends the lease; the next deadline always lies ahead."""
+    """An answer is ignored or ends the lease; the next deadline always lies ahead."""
     one, now = lease(), 0.0
     one.begin(now)
     try:

@@ -19,7 +19,7 @@ def record(windows: ReplayWindows[str], *numbers: int, key: str = "author") -> N
 
 
 class Naive:
-    """What the window means, without a bitmap: everything that was ever recorded, in one set."""
+    """The meaning of the window without a bitmap: a set of all recorded numbers."""
 
     def __init__(self) -> None:
         self.numbers: set[int] = set()
@@ -32,7 +32,7 @@ class Naive:
         return number not in self.numbers and number > self.top - WINDOW
 
 
-# --- one author ----------------------------------------------------------------------------------------
+# --- one author ---------------------------------------------------------------------------------------------
 
 
 def test_in_order_everything_is_fresh_once() -> None:
@@ -72,7 +72,7 @@ def test_the_largest_number_is_the_last() -> None:
 
 @given(numbers=st.lists(NUMBERS, max_size=200), probes=st.lists(NUMBERS, max_size=20))
 def test_the_window_is_what_a_plain_set_says(numbers: list[int], probes: list[int]) -> None:
-    """In any order, as the caller uses it: only what is fresh is recorded."""
+    """Numbers come in any order, and only new ones are recorded, as in production."""
     windows: ReplayWindows[str] = ReplayWindows()
     naive = Naive()
     for number in numbers:
@@ -103,11 +103,11 @@ def test_one_windows_worth_may_come_in_any_order(order: list[int]) -> None:
         record(windows, number)
 
 
-# --- many authors --------------------------------------------------------------------------------------
+# --- many authors -------------------------------------------------------------------------------------------
 
 
 def test_asking_changes_nothing() -> None:
-    """A forged number must neither be burnt nor take room nor keep its key from being forgotten."""
+    """Checking a forged number must neither record it, nor use memory, nor protect its key from eviction."""
     windows: ReplayWindows[str] = ReplayWindows(max_keys=2)
     record(windows, 5, key="a")
     record(windows, 5, key="b")
@@ -144,7 +144,7 @@ def test_who_is_heard_again_is_forgotten_later() -> None:
 
 
 class ManyAuthors(RuleBasedStateMachine):
-    """Against sets in an OrderedDict, with room for three authors."""
+    """Compared with sets in an OrderedDict, with room for three authors."""
 
     MAX = 3
 

@@ -1,4 +1,4 @@
-"""Who gets banned, for how long, and who never does."""
+"""Bans: their reasons and their length, and peers that are never banned."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_time_together_and_first_messages_count(score: Score) -> None:
 
 
 def test_a_flood_of_eight_seconds_is_one_too_many(score: Score) -> None:
-    """trust.md: whoever is above its rate for ten seconds is banned; the best peer of all is no exception."""
+    """A peer above its rate for up to ten seconds is banned, whatever its earlier score."""
     score.connected(peer(1), -3_600.0)
     for _ in range(100):
         score.brought(peer(1), 0.0)
@@ -123,7 +123,7 @@ def test_whoever_stays_away_is_forgotten_after_an_hour(score: Score, after_s: fl
 
 
 class Rating(RuleBasedStateMachine):
-    """Whatever happens in whatever order: bounds hold, the honest are never below zero."""
+    """Invariants for any order of events: scores stay within bounds, honest peers never fall below zero."""
 
     @initialize()
     def begin(self) -> None:

@@ -1,4 +1,4 @@
-"""A queue that stands is noticed, ours told from others', and the path never left idle."""
+"""Detection of our own standing queue, without mistaking others' traffic for it or leaving the link idle."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ PATH_S = 0.05
 
 
 class Path:
-    """A sender that always has more, behind a line of ``rate`` bytes/s that others fill for ``others_s``."""
+    """A sender with unlimited data behind a link of ``rate`` bytes/s; others' traffic adds ``others_s``."""
 
     def __init__(self, rate: float) -> None:
         self.rate, self.others_s = rate, 0.0
         self.window = SendWindow()
         self.now = 100.0
-        self.waiting = 64 << 10  # ours, on their way, while there is no limit
+        self.waiting = 64 << 10  # our bytes in transit while there is no limit
         self.carried = 0
 
     def write(self, size: int = 1_000) -> float:
-        """Write as soon as the window allows, wait for the answer; return how long the write took."""
+        """Write as soon as the window allows and wait for the answer; return the seconds that took."""
         limit = self.window.limit
         before = self.waiting if limit == inf else int(max(0, limit - size))
         self.window.wrote(size, before, self.now)
@@ -79,7 +79,7 @@ def test_more_room_is_found_within_five_seconds() -> None:
 
 
 def test_a_router_that_others_fill_does_not_starve_us() -> None:
-    """Writing less would not make it faster: after a look at the path alone we go on as before."""
+    """Sending less would not reduce the delay: after a short measurement without our queue the limit ends."""
     path = Path(rate=1_000_000)
     path.pass_time(1)
     path.others_s = 1.0

@@ -1,4 +1,4 @@
-"""What is remembered of servers."""
+"""Statistics about servers."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A dispatcher over a handful of toy methods, driven by bytes."""
+"""A dispatcher with a few toy methods, fed with bytes."""
 
 import asyncio
 import inspect
@@ -15,11 +15,11 @@ from kukuri_sidecar.rpc.dispatch import Dispatcher
 from kukuri_sidecar.rpc.framing import Fault
 from kukuri_sidecar.rpc.registry import Call
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 
 class Toy:
-    """A plain function as a method: positional params too, whatever it returns becomes JSON."""
+    """A plain function as a method: accepts positional parameters, and its result is encoded as JSON."""
 
     def __init__(self, function: Callable[..., Any], *, early: bool = False, is_plain: bool = False) -> None:
         self.function = function
@@ -43,14 +43,14 @@ class Toy:
 
 
 class Careless(Toy):
-    """Forgets to encode its result."""
+    """Returns a result that is not encoded."""
 
     def _encode(self, value: object) -> Raw:
         return value  # type: ignore[return-value]
 
 
 class Desk:
-    """A dispatcher and the answers it has given."""
+    """A dispatcher, with a record of its responses."""
 
     def __init__(self, methods: dict[str, Toy], **options: Any) -> None:
         self.answers: list[Json] = []
@@ -71,12 +71,12 @@ class Desk:
             self.dispatcher.receive(message if is_frame else json.dumps(message).encode())
 
     async def turns(self, count: int = 10) -> None:
-        """Let the loop turn, for what must not happen meanwhile."""
+        """Let the event loop run for ``count`` passes."""
         for _ in range(count):
             await asyncio.sleep(0)
 
     async def settle(self) -> list[Json]:
-        """Wait until nothing executes or waits; return the answers since the last time."""
+        """Wait until no request is running or queued; return the responses since the last call."""
         async with asyncio.timeout(5):
             await self.dispatcher.idle()
         answers, self.answers = self.answers, []

@@ -1,7 +1,7 @@
-"""A node without a network behind the facade that rpc uses; ``install`` puts it in the real one's place.
+"""A node without a network, with the interface that rpc uses; ``install`` replaces the real one.
 
 FAKE_NODE=<kind> makes ``open`` fail with that error kind, ``bind`` makes ``run`` fail, ``crash`` ends it a
-little later, ``slow`` makes ``shutdown`` overrun every deadline.
+little later, ``slow`` makes ``shutdown`` exceed every deadline.
 """
 
 import os
@@ -48,7 +48,7 @@ class NodeOptions:
 
 
 class JoinRequest(SimpleNamespace):
-    """Whatever rpc asks for; mypy compares it with the real one."""
+    """Accepts all fields that rpc passes; mypy checks them with the real class."""
 
 
 class Topics:
@@ -139,7 +139,7 @@ class Peers:
 
 
 class Discovery:
-    """Knows one peer; asked for it, tells it as an event too."""
+    """Knows one peer; a search for it also emits an event."""
 
     def __init__(self, emit: Emit) -> None:
         self.emit = emit

@@ -1,4 +1,4 @@
-"""A host for tests: starts the real process, writes and reads its pipes, with a deadline on everything."""
+"""A host for tests: starts the real process and uses its pipes, with a timeout on every operation."""
 
 import json
 import os
@@ -17,14 +17,14 @@ from typing import Any, Self
 import produced
 
 ROOT = Path(__file__).parents[2]
-DEADLINE_S = 10.0
+DEADLINE_S = 30.0  # only failures wait so long
 REAL = (sys.executable, "-m", "kukuri_sidecar")
 TOY = (
     sys.executable,
     str(Path(__file__).parent / "toy_sidecar.py"),
-)  # the real process with a few more methods
+)  # the real process with some additional methods
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 
 class Host:
@@ -82,7 +82,7 @@ class Host:
         return self.process.stdout.fileno()
 
     def send(self, *messages: Json) -> None:
-        """Write lines, all in one write; blocks like a careless host."""
+        """Write lines in a single write; blocks if the pipe is full."""
         data = b"".join(
             one if isinstance(one, bytes) else json.dumps(one).encode() + b"\n" for one in messages
         )
@@ -92,11 +92,11 @@ class Host:
             view = view[os.write(self.stdin_fd, view) :]
 
     def send_later(self, data: bytes) -> None:
-        """Send from a thread, because the process may not be reading right now."""
+        """Send from a thread, because the process may not be reading now."""
         threading.Thread(target=self.send, args=(data,), daemon=True).start()
 
     def push(self, data: bytes, patience_s: float = 0.3) -> int:
-        """Write until everything is taken, or nothing has been taken for a while; returns the bytes taken."""
+        """Write until all data is accepted, or none for a while; return the number of accepted bytes."""
         os.set_blocking(self.stdin_fd, False)
         taken = 0
         while taken < len(data):
@@ -107,13 +107,13 @@ class Host:
         return taken
 
     def request(self, method: str, **params: Json) -> int:
-        """Send a request, return its id."""
+        """Send a request and return its id."""
         self._last_id += 1
         self.send({"jsonrpc": "2.0", "id": self._last_id, "method": method, "params": params})
         return self._last_id
 
     def call(self, method: str, **params: Json) -> Json:
-        """Send a request, return its answer; `event` gives what came in between."""
+        """Send a request and return its response; events received meanwhile are returned by `event`."""
         wanted = self.request(method, **params)
         while True:
             message = self.read()
@@ -187,7 +187,7 @@ class Host:
         return self.process.wait(timeout_s)
 
     def await_stderr(self, text: str, timeout_s: float = DEADLINE_S) -> None:
-        """Read stderr until the text has come."""
+        """Read stderr until it contains the text."""
         assert self.process.stderr is not None
         deadline = time.monotonic() + timeout_s
         seen = b""
@@ -199,7 +199,7 @@ class Host:
             seen += data
 
     def stderr(self) -> str:
-        """Everything on stderr; only after the end."""
+        """Return all stderr output; only after the process has ended."""
         assert self.process.stderr is not None
         return self.process.stderr.read().decode()
 
@@ -214,7 +214,7 @@ class Host:
 
 
 def line(method: str, request_id: int | str | None = None, **params: Json) -> bytes:
-    """One request as a line; without an id a notification."""
+    """Return a request as a line; without an id it is a notification."""
     message: Json = {"jsonrpc": "2.0", "method": method}
     if request_id is not None:
         message["id"] = request_id

@@ -1,4 +1,7 @@
-"""Hosts that break off in the middle, read little by little, close one pipe or sleep; more in test_exit."""
+"""Hosts that stop in the middle of a frame, read slowly, close one pipe or are suspended.
+
+See also test_exit.
+"""
 
 import json
 import os
@@ -10,12 +13,12 @@ import pytest
 from rpc.process import TOY, Host, line
 from rpc.test_exit import PARENT
 
-EVENTS = 6_000  # more than a ring and a pipe hold
+EVENTS = 6_000  # more than the event buffer and a pipe hold
 
 
 @pytest.mark.parametrize("cut", [1, 20, -1])
 def test_half_a_frame_and_then_nothing_more(cut: int) -> None:
-    """Only `\\n` ends a frame: what came before is answered, the half never happened, the end is clean."""
+    """Only `\\n` ends a frame: complete requests are answered, a partial one is ignored; exit code 0."""
     with Host() as host:
         host.send(line("ping", 1) + line("ping", 2)[:cut])
         assert host.read()["id"] == 1
@@ -34,7 +37,7 @@ def test_half_a_frame_waits_for_its_other_half() -> None:
 
 
 def test_a_host_that_reads_a_little_at_a_time_misses_what_it_is_told_it_missed() -> None:
-    """Whole lines in order, answers among them, and the books are right at the end."""
+    """It gets whole lines in order, with responses among them, and the number of missed events is exact."""
     with Host(*TOY) as host:
         host.result("events.subscribe")
         host.request("toy.flood", count=EVENTS)
@@ -61,7 +64,7 @@ def test_a_host_that_reads_a_little_at_a_time_misses_what_it_is_told_it_missed()
 
 
 def test_a_host_that_closes_only_stdout_is_gone() -> None:
-    """The next answer finds nobody; that is an end like others."""
+    """The next response cannot be written, and the process ends as at the end of stdin."""
     with Host() as host:
         host.result("ping")
         assert host.process.stdout is not None
@@ -71,7 +74,7 @@ def test_a_host_that_closes_only_stdout_is_gone() -> None:
 
 
 def test_a_host_that_sleeps_is_not_dead() -> None:
-    """SIGSTOP for the parent: its sidecar goes on, and notices the end only when it comes."""
+    """SIGSTOP for the parent: the sidecar goes on running until the parent really ends."""
     with Host(sys.executable, "-S", "-c", PARENT, *TOY) as host:
         host.result("initialize", api_version=1)
         host.process.send_signal(signal.SIGSTOP)

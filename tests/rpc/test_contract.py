@@ -1,6 +1,6 @@
-"""The real process keeps the contract at every edge of it: values that the schema takes, values just outside.
+"""The real process with parameters at the limits of their schemas, and with values just outside.
 
-Whatever is asked, the answer is the declared result or a declared error, and the process goes on.
+Every response must be the declared result or a declared error, and the process must go on.
 """
 
 from collections.abc import Iterator
@@ -13,17 +13,17 @@ from kukuri_sidecar.rpc import schema
 from rpc.process import Host
 from schema_values import Values
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 DOCUMENT: Json = schema.openrpc()
 SHAPES: Json = DOCUMENT["components"]["schemas"]
 METHODS: Json = {method["name"]: method for method in DOCUMENT["methods"]}
 COMMON = {ref["$ref"].rpartition("/")[2] for ref in DOCUMENT["x-common-errors"]}
 VALUES = Values(SHAPES)
-AT_ONCE = 200  # requests: 32 execute, 256 wait
+AT_ONCE = 200  # requests: 32 run, 256 are queued
 
 TOPIC, PEER = "5a" * 32, "ab" * 32
-# Where nobody answers; each call is short, as none of them has anything to wait for.
+# No other node exists; each call is short, because there is nothing to wait for.
 ALONE = {
     "enable_dht": False,
     "enable_dns": False,
@@ -32,7 +32,7 @@ ALONE = {
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
     "connect": {"timeout_ms": 100},
 }
-# What succeeds on the node of `walked`, in this order; the edges of each param are tried around it.
+# Calls that succeed on the node of `walked`, in this order; the test varies each parameter to its limits.
 SCENARIO: list[tuple[str, Json]] = [
     ("ping", {}),
     ("rpc.discover", {}),
@@ -62,9 +62,9 @@ SCENARIO: list[tuple[str, Json]] = [
     ("identity.rotate", {}),
     ("events.unsubscribe", {"subscription": 1}),
 ]
-FAILS = {"peer.connect", "discovery.resolve", "provider.respond"}  # there is nobody to succeed with
-OWN_LIFE = {"initialize", "shutdown"}  # tried on processes of their own
-QUICK_BITS = 8  # of a proof of work; the most that is taken means a quarter of an hour
+FAILS = {"peer.connect", "discovery.resolve", "provider.respond"}  # these need another peer to succeed
+OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
+QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +75,7 @@ def host() -> Iterator[Host]:
 
 
 def ask(host: Host, method: str, cases: list[Json]) -> Iterator[tuple[Json, Json]]:
-    """Yield every params with its answer, which is of the declared form."""
+    """Yield each set of parameters with its response, after checking the response's form."""
     for start in range(0, len(cases), AT_ONCE):
         asked = {host.request(method, **params): params for params in cases[start : start + AT_ONCE]}
         for _ in range(len(asked)):
@@ -99,7 +99,7 @@ def conforms(method: str, answer: Json) -> None:
 
 
 def edges(method: str, good: Json) -> tuple[list[Json], list[Json]]:
-    """Return params that the schema takes and params that it refuses, each one step from ``good``."""
+    """Return parameters that the schema accepts, and ones that it refuses; each differs in one value."""
     fields = SHAPES[METHODS[method]["x-params"]["$ref"].rpartition("/")[2]]["properties"]
     required = [param["name"] for param in METHODS[method]["params"] if param["required"]]
     taken = [{**good, name: value} for name, shape in fields.items() for value in VALUES.valid(shape)]
@@ -127,7 +127,10 @@ def test_every_method_at_every_edge(host: Host) -> None:
 
 
 def test_every_configuration_field_at_every_edge(host: Host) -> None:
-    """A refused value names its field; one that the schema takes is refused only by what else must hold."""
+    """A refused value is reported with its field.
+
+    Values that the schema accepts are refused only for other documented reasons.
+    """
     for path, shape in fields_of("Config"):
         *outer, name = path.split(".")
 
@@ -155,7 +158,7 @@ def fields_of(name: str) -> Iterator[tuple[str, Json]]:
 
 
 def test_initialize_and_shutdown_at_every_edge() -> None:
-    """A refused one leaves the process as it was; the one that is taken is the last."""
+    """A refused call leaves the process unchanged; an accepted one is the last."""
     good = {"api_version": 1, "ephemeral": True, "config": ALONE}
     with Host() as host:
         for method, params in (("initialize", good), ("shutdown", {"deadline_ms": 0})):

@@ -1,4 +1,4 @@
-"""JSON-RPC 2.0 through our dispatcher: 22 conformance cases, limits, cancellation, one answer each."""
+"""JSON-RPC 2.0 through our dispatcher: 22 conformance cases, limits, cancellation, one response each."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from kukuri_sidecar.rpc.dispatch import MAX_BATCH, MAX_EXECUTING, MAX_HELD_BYTES
 from kukuri_sidecar.rpc.framing import Fault
 from rpc.dispatching import Careless, Desk, Toy, kinds, request, run
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 PARSE, INVALID, METHOD, PARAMS, INTERNAL = -32700, -32600, -32601, -32602, -32603
 
@@ -64,7 +64,7 @@ def bad(code: int, request_id: Json = None) -> Json:
     return {"jsonrpc": "2.0", "error": {"code": code}, "id": request_id}
 
 
-# host-and-packaging.md section 8; the first twelve are the examples of the JSON-RPC 2.0 specification
+# The first twelve cases are the examples of the JSON-RPC 2.0 specification.
 CONFORMANCE: list[tuple[str, bytes, Json]] = [
     ("positional params", b'{"jsonrpc":"2.0","method":"subtract","params":[42,23],"id":1}', ok(19, 1)),
     (
@@ -121,7 +121,7 @@ def fits(got: Json, wanted: Json) -> bool:
 )
 @pytest.mark.parametrize("early", [False, True], ids=["library", "early"])
 def test_conformance(frame: bytes, wanted: Json, early: bool) -> None:
-    """All 22 cases, through jsonrpcserver and beside it."""
+    """Every case runs through jsonrpcserver and through the path for early methods, which does without it."""
 
     async def main() -> None:
         methods = {name: type(toy)(toy.function, early=early) for name, toy in METHODS.items()}
@@ -179,7 +179,7 @@ def test_every_error_carries_its_kind(early: bool, caplog: pytest.LogCaptureFixt
     run(main())
 
 
-# --- batches -------------------------------------------------------------------------------------------
+# --- batches ------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("size", "is_taken"), [(1, True), (MAX_BATCH, True), (MAX_BATCH + 1, False)])
@@ -238,7 +238,7 @@ def test_what_waits_for_an_answer_runs_after_the_whole_batch() -> None:
     run(main())
 
 
-# --- limits --------------------------------------------------------------------------------------------
+# --- limits -------------------------------------------------------------------------------------------------
 
 
 def test_executing_and_waiting_at_their_limits() -> None:
@@ -278,7 +278,7 @@ def test_executing_and_waiting_at_their_limits() -> None:
 
 
 def test_a_plain_method_answers_at_once_but_never_overtakes() -> None:
-    """`topic.join` and `topic.publish` in one write: the second finds what the first has done."""
+    """With `topic.join` and `topic.publish` in one write, the second call sees the effect of the first."""
     done: list[str] = []
     gate = asyncio.Event()
 
@@ -293,7 +293,7 @@ def test_a_plain_method_answers_at_once_but_never_overtakes() -> None:
         desk.send(request(2, "join"), request(3, "publish"))
         assert done == ["publish"]
         await desk.turns()
-        desk.send(request(4, "publish"))  # a request that waits for something else holds nobody up
+        desk.send(request(4, "publish"))  # a running request does not block others
         assert [answer["id"] for answer in desk.answers] == [1, 3, 4]
         assert done == ["publish", "join", "publish", "publish"]
         gate.set()
@@ -346,7 +346,7 @@ def test_large_requests_in_flight_end_the_room() -> None:
     run(main())
 
 
-# --- ids and cancellation ------------------------------------------------------------------------------
+# --- ids and cancellation -----------------------------------------------------------------------------------
 
 
 def test_an_id_in_flight_is_refused_a_second_time() -> None:
@@ -425,7 +425,7 @@ def test_cancelled_before_its_first_step_and_while_waiting() -> None:
 
 
 def test_a_method_has_the_last_word_about_its_cancellation() -> None:
-    """It may have taken effect already, or have finished at the same moment."""
+    """Its effect may have happened already, or it may have finished at the same moment."""
 
     async def main() -> None:
         async def unsure() -> None:
@@ -486,7 +486,7 @@ def test_cancel_all_answers_everybody_but_the_caller() -> None:
     run(main())
 
 
-# --- refusals ------------------------------------------------------------------------------------------
+# --- refusals -----------------------------------------------------------------------------------------------
 
 
 def test_refused_methods_do_not_run_and_unknown_ones_stay_unknown() -> None:
@@ -503,7 +503,7 @@ def test_refused_methods_do_not_run_and_unknown_ones_stay_unknown() -> None:
 
 
 def test_what_waits_is_asked_again_when_its_turn_comes() -> None:
-    """Also 256 of them at once: no recursion."""
+    """This includes 256 queued requests at once, which must not recurse."""
 
     async def main() -> None:
         refusal: list[ShuttingDown] = []
@@ -529,7 +529,7 @@ def test_errors_of_known_methods_are_reported() -> None:
     run(main())
 
 
-# --- anything at all -----------------------------------------------------------------------------------
+# --- arbitrary input ----------------------------------------------------------------------------------------
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text(max_size=5),
@@ -550,7 +550,7 @@ REQUESTS = st.fixed_dictionaries(
 @settings(max_examples=100)
 @given(st.lists(st.binary(max_size=40) | JSON | REQUESTS | st.lists(REQUESTS, max_size=5), max_size=8))
 def test_whatever_a_host_writes_it_gets_well_formed_answers(messages: list[Json]) -> None:
-    """And never more than it has asked for, nor a raise out of the dispatcher."""
+    """There are never more responses than requests, and the dispatcher never raises."""
 
     async def main() -> None:
         desk = Desk(METHODS)

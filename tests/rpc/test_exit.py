@@ -1,4 +1,4 @@
-"""However it is asked to end and whatever it is busy with, the process is gone within 1.5 s."""
+"""For every way to end it and in every state, the process exits within 1.5 s."""
 
 import os
 import select
@@ -13,7 +13,7 @@ import pytest
 
 from rpc.process import TOY, Host, line
 
-DEADLINE_S = 1.5 + 0.75  # the promise, and what the scheduler of a shared machine may add
+DEADLINE_S = 1.5 + 0.75  # the guaranteed limit, plus scheduling delays of a shared machine
 CODE_BLOCKED = 70
 
 STATES = [
@@ -28,11 +28,12 @@ TRIGGERS = ["stdin closed", "SIGTERM", "host gone", "socketpair half-closed", "p
 
 TRANSPORTS = {
     "pipes, uvloop": ({}, TRIGGERS),
+    "pipes, kqueue": ({"TOY_WATCH": "kqueue"}, [one for one in TRIGGERS if one != "SIGTERM"]),
     "pipes, asyncio": ({"TOY_LOOP": "asyncio"}, TRIGGERS[:1]),
     "threads, uvloop": ({"TOY_TRANSPORT": "threads"}, TRIGGERS[:2]),
 }
 
-# Runs its arguments on its own pipes; when it is killed, they stay open and the parent is gone.
+# Runs its arguments on its own pipes; when it is killed, they stay open although the parent is gone.
 PARENT = "import subprocess, sys; subprocess.Popen(sys.argv[1:]).wait()"
 
 
@@ -47,8 +48,9 @@ def started(trigger: str, env: dict[str, str]) -> Iterator[Host]:
 
 
 def bring_into(host: Host, state: str) -> None:
-    """Bring the process into a state. From here on nobody reads stdout."""
-    host.result("ping")  # it runs and knows its parent; one that died earlier cannot be told from init
+    """Bring the process into a state. From here on nothing reads its stdout."""
+    # It runs and knows its parent; an earlier death of the parent would look like a start by init.
+    host.result("ping")
     if state == "event flood":
         host.result("events.subscribe")
         host.request("toy.flood", count=20_000)
@@ -82,7 +84,7 @@ def pull(host: Host, trigger: str) -> None:
 
 
 def seconds_to_end(hosts: dict[str, Host], pulled: dict[str, float]) -> dict[str, float]:
-    """Wait until every stderr has ended: the kernel closes it with the process, whoever is its parent."""
+    """Wait until every stderr has ended: the kernel closes it with the process, whatever its parent."""
     left = {host.process.stderr: trigger for trigger, host in hosts.items()}
     out = {}
     while left:
@@ -117,7 +119,10 @@ def test_gone_in_time(transport: str, state: str, record_property: Callable[[str
 
 
 def test_what_was_written_before_the_end_is_still_answered() -> None:
-    """`printf ... | kukuri-sidecar` works, and what cannot be finished is answered `cancelled`."""
+    """`printf ...
+
+    kukuri-sidecar` works; requests that cannot be finished get the error `cancelled`.
+    """
     with Host(*TOY) as host:
         host.result("initialize", api_version=1)
         host.send(
@@ -136,7 +141,8 @@ def test_what_was_written_before_the_end_is_still_answered() -> None:
 def test_a_sigterm_during_start_up_ends_it() -> None:
     with Host() as host:
         deadline = time.monotonic() + 10
-        while not _blocks_sigterm(host):  # from here on somebody waits for it, long before the loop runs
+        # SIGTERM is handled from this moment on, long before the event loop runs.
+        while not _blocks_sigterm(host):
             assert time.monotonic() < deadline
         host.terminate()
         assert host.wait(3) == 0
@@ -148,7 +154,7 @@ def _blocks_sigterm(host: Host) -> bool:
     return bool(int(fields["SigBlk"], 16) & (1 << (signal.SIGTERM - 1)))
 
 
-# Whoever runs the tests may ignore SIGHUP itself, and a shell cannot take that back.
+# The process that runs the tests may ignore SIGHUP, and a shell cannot undo that.
 WITH_SIGHUP = """
 import os, signal, sys
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
@@ -168,7 +174,7 @@ def test_sighup_ends_it_unless_started_by_nohup() -> None:
 
 
 def test_a_parent_that_dies_leaves_no_orphan() -> None:
-    """SIGKILL for the parent while somebody else holds the pipes: nothing stays in the process table."""
+    """The parent gets SIGKILL while another process holds the pipes; the sidecar must still exit."""
     with Host(sys.executable, "-S", "-c", PARENT, *TOY) as host:
         host.result("ping")
         children = subprocess.run(

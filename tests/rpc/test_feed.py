@@ -1,4 +1,4 @@
-"""Nothing is lost without being counted: events received + sum of `missed` = last `seq`, in every storm."""
+"""Every lost event is counted: received events + sum of `missed` = last `seq`, under any load."""
 
 import json
 import math
@@ -16,7 +16,7 @@ from kukuri_sidecar.rpc.feed import MAX_EVENTS, MAX_SUBSCRIPTIONS, Feed
 TOPICS = ["aa" * 32, "bb" * 32, "cc" * 32]
 PEER = "11" * 32
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 
 def nothing() -> None:
@@ -83,11 +83,11 @@ def types(events: list[Json]) -> list[str]:
     return [event["type"] for event in events]
 
 
-# --- the equation --------------------------------------------------------------------------------------
+# --- the equation -------------------------------------------------------------------------------------------
 
 
 class Ledger:
-    """A host's books of one subscription."""
+    """A host's counters for one subscription."""
 
     def __init__(self, after_seq: int = 0) -> None:
         self.received = after_seq
@@ -99,7 +99,7 @@ class Ledger:
         if self.is_resumed and event["type"] == "lagged" and event["topic_id"] is None:
             self.missed += event[
                 "missed"
-            ]  # what is gone, at once; a lost event of an older `lagged` may be in it
+            ]  # lost before the reload, reported at once; may include an earlier `lagged`
             self.is_resumed = False
             return
         self.is_resumed = False
@@ -202,7 +202,7 @@ def test_every_event_is_received_or_counted(
 
 
 def test_a_late_reader_gets_the_newest_and_one_exact_loss() -> None:
-    """The case of the contract's example: consecutive losses, so the next seq is lagged.seq + missed."""
+    """All losses are consecutive, so the next seq is lagged.seq + missed, as the API documentation shows."""
     source = started()
     for index in range(20_000):
         source.publish(published(index), 0.0, index)
@@ -211,7 +211,7 @@ def test_a_late_reader_gets_the_newest_and_one_exact_loss() -> None:
     assert lagged == {
         "subscription": 1,
         "seq": 1,
-        "ts_ms": MAX_EVENTS,  # when the first one was lost
+        "ts_ms": MAX_EVENTS,  # the time of the first loss
         "type": "lagged",
         "topic_id": TOPICS[0],
         "missed": 20_000 - MAX_EVENTS,
@@ -231,7 +231,7 @@ def test_the_ring_at_its_limit(count: int, missed: int) -> None:
 
 
 def test_the_busiest_topic_loses_its_oldest_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Neither the quiet topic nor events without a topic pay for a flood in another one."""
+    """A flood in one topic causes no losses in other topics or of events without a topic."""
     monkeypatch.setattr(feed, "MAX_EVENTS", 6)
     quiet, loud = TOPICS[0], TOPICS[1]
     source = started((["*"], None))
@@ -314,11 +314,11 @@ def test_bytes_are_what_goes_over_the_wire() -> None:
     assert 0 <= queued - len(event) < 20
 
 
-# --- after a reload ------------------------------------------------------------------------------------
+# --- after a reload -----------------------------------------------------------------------------------------
 
 
 def test_a_reloaded_page_goes_on_where_it_was() -> None:
-    """What was told is told again, byte for byte, as often as asked; then comes what is new."""
+    """Past events are repeated byte for byte, as often as requested; new ones follow."""
     source = started()
     for index in range(5):
         source.publish(published(index), 0.0, index)
@@ -366,7 +366,7 @@ def test_only_what_was_reached_can_be_resumed() -> None:
         source.resume(2, 0, 0)
 
 
-# --- state events --------------------------------------------------------------------------------------
+# --- state events -------------------------------------------------------------------------------------------
 
 
 def test_a_state_is_told_at_once_then_once_a_second_the_latest_wins() -> None:
@@ -391,7 +391,7 @@ def test_a_state_is_told_at_once_then_once_a_second_the_latest_wins() -> None:
 
 
 def test_a_held_state_is_overtaken_by_one_that_is_due() -> None:
-    """The timer may be late; the older state must not come after the newer one."""
+    """The timer may be late, but the older state must not come after the newer one."""
     source = started()
     source.publish(peer_state(rtt_ms=1), 0.0, 0)
     source.publish(peer_state(rtt_ms=2), 0.5, 0)
@@ -422,7 +422,7 @@ def test_merging_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(drain(source)) == 3
 
 
-# --- filters and lives ---------------------------------------------------------------------------------
+# --- filters and lifetime of subscriptions ------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -479,7 +479,7 @@ def test_events_wait_for_the_answer_and_stop_with_the_subscription() -> None:
     assert source.queued_bytes == 0
     with pytest.raises(UnknownSubscription):
         source.unsubscribe(number)
-    source.release(number)  # its answer may come later than its end
+    source.release(number)  # its response may be written after its end
 
 
 def test_subscriptions_are_bounded_and_numbers_never_return() -> None:

@@ -1,4 +1,4 @@
-"""Frames come out the same however the bytes were cut, and nothing is ever buffered beyond the limit."""
+"""Frames are independent of how the bytes were split, and no more than the limit is ever buffered."""
 
 from itertools import pairwise
 
@@ -84,7 +84,7 @@ def test_what_is_wrapped_is_read_back(bodies: list[bytes], framing: Framing) -> 
 @pytest.mark.parametrize(("size", "fits"), [(LIMIT - 1, True), (LIMIT, True), (LIMIT + 1, False)])
 @pytest.mark.parametrize("end", [b"\n", b"\r\n"])
 def test_line_at_the_limit(size: int, fits: bool, end: bytes) -> None:
-    """A line that is too long costs one fault in its place; the stream goes on behind it."""
+    """A line that is too long causes one error in its place; later lines are read normally."""
     line = b"{" * size
     assert frames(b"{}\n", line + end, b"[]\n") == [b"{}", line if fits else Fault.OVERSIZE, b"[]"]
 
@@ -135,7 +135,7 @@ def test_the_first_byte_decides(start: bytes, framing: Framing | None) -> None:
 
 
 def test_text_is_passed_through_untouched() -> None:
-    """Escapes, U+2028 and bad UTF-8 inside a line are the parser's business, blank lines nobody's."""
+    """Escapes, U+2028 and invalid UTF-8 inside a line are left to the parser; blank lines are skipped."""
     lines = [b'"\\r\\n"', '"\u2028"'.encode(), b'"\xff\xfe"']
     assert frames(b"\n \r\n".join([b"", *lines, b""]), limit=100) == lines
 

@@ -1,4 +1,4 @@
-"""Log lines: bounded, collapsed, never blocking, free of what a log must not hold."""
+"""Log lines: limited in number, merged when repeated, non-blocking, without secrets."""
 
 import json
 import logging
@@ -59,7 +59,7 @@ def handler(pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> Iterator[LogHandler]
 log = logging.getLogger("kukuri_sidecar.node.topics")
 
 
-# --- ring ----------------------------------------------------------------------------------------------
+# --- buffer -------------------------------------------------------------------------------------------------
 
 
 def test_equal_lines_in_a_row_are_one_with_a_count() -> None:
@@ -93,7 +93,7 @@ def test_tail_takes_the_newest_of_a_level_newest_last() -> None:
     assert [line.message for line in ring.tail("warning", 9)[0]] == ["2", "3"]
 
 
-# --- handler -------------------------------------------------------------------------------------------
+# --- handler ------------------------------------------------------------------------------------------------
 
 
 def test_a_record_becomes_one_json_line(handler: LogHandler, pipe: Pipe) -> None:
@@ -113,7 +113,7 @@ def test_a_record_becomes_one_json_line(handler: LogHandler, pipe: Pipe) -> None
 @given(text=st.text(st.characters(exclude_categories=[])), form=st.sampled_from(["json", "text"]))
 @example("\n\r\x0b\x0c\x1c\x85\u2028\u2029\x1b[2J\ud800\0\u202e", "text")
 def test_nobody_writes_a_line_of_his_own(text: str, form: str) -> None:
-    """L1: whatever a peer calls itself, a record is one line of ASCII without control characters."""
+    """Whatever text a peer sends, a record is one line of ASCII without control characters."""
     handler, written = LogHandler(None, None), []
     handler.follow("debug", form)
     handler.stderr.write = written.append  # type: ignore[method-assign]
@@ -174,7 +174,10 @@ def test_level_and_format_follow_the_configuration_unless_chosen(pipe: Pipe) -> 
 
 
 def test_single_modules_have_levels_of_their_own(pipe: Pipe) -> None:
-    """And those below them; a change takes the old ones back, the command line beats them."""
+    """The level also applies to submodules.
+
+    A change resets earlier ones, and the command line has priority.
+    """
     swarm, topics, peers = (
         logging.getLogger(f"kukuri_sidecar.node.{n}") for n in ("swarm", "topics", "peers")
     )
@@ -191,7 +194,7 @@ def test_single_modules_have_levels_of_their_own(pipe: Pipe) -> None:
         logging.getLogger("kukuri_sidecar").setLevel(logging.NOTSET)
 
 
-# --- stderr --------------------------------------------------------------------------------------------
+# --- stderr -------------------------------------------------------------------------------------------------
 
 
 def notice(dropped: int) -> bytes:

@@ -1,4 +1,4 @@
-"""JSON with our limits, and error answers that always have the same form."""
+"""JSON with our limits, and error responses with a fixed format."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The text that a scraper reads, read by Prometheus' own parser."""
+"""The metrics text, parsed with Prometheus' own parser."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.rpc.prometheus import exposition
 
 
 def figures(**more: object) -> Figures:
-    """Return a node's figures: every number another one."""
+    """Return a node's figures, with a different value for every number."""
     numbers = iter(range(1, 1000))
 
     def made(struct: type[msgspec.Struct]) -> msgspec.Struct:

@@ -1,4 +1,4 @@
-"""The page for people says everything the document says, with examples that were executed."""
+"""The API page contains everything from the OpenRPC document, with examples that were executed."""
 
 import re
 

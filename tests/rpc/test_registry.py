@@ -1,4 +1,7 @@
-"""A method's signature is its schema; params come by name, results are what was declared."""
+"""A method's schema comes from its signature.
+
+Parameters are passed by name, results have the declared type.
+"""
 
 from collections.abc import Awaitable
 from typing import Annotated
@@ -8,7 +11,7 @@ import pytest
 from msgspec import Meta, Raw, Struct
 
 from kukuri_sidecar.errors import InvalidParams, UnknownTopic
-from kukuri_sidecar.rpc.forms import NoParams
+from kukuri_sidecar.rpc.common_types import NoParams
 from kukuri_sidecar.rpc.registry import Call, Method, locate, rpc, table
 
 CALL = Call(None, 1)  # type: ignore[arg-type]

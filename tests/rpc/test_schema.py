@@ -1,4 +1,4 @@
-"""The three forms of the contract are one: structs, OpenRPC document, TypeScript, and what is checked in."""
+"""The forms of the API agree: structs, OpenRPC document, TypeScript, and the committed files."""
 
 import json
 import re
@@ -13,11 +13,11 @@ import pytest
 from kukuri_sidecar import errors
 from kukuri_sidecar.node import events as node_events
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.rpc import events, forms, logs, schema
+from kukuri_sidecar.rpc import common_types, events, logs, schema
 from kukuri_sidecar.rpc.methods import METHODS, contract
 from rpc.process import REAL, ROOT
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 SCHEMA = ROOT / "rpc-schema"
 DOCUMENT: Json = schema.openrpc()
@@ -68,12 +68,12 @@ def test_every_reference_leads_somewhere() -> None:
 
 def test_every_schema_is_a_schema() -> None:
     for shape in DOCUMENT["components"]["schemas"].values():
-        jsonschema.Draft7Validator.check_schema(shape)  # what OpenRPC 1.3 names
+        jsonschema.Draft7Validator.check_schema(shape)  # the version that OpenRPC 1.3 requires
         jsonschema.Draft202012Validator.check_schema(shape)
 
 
 def test_the_shape_of_the_document() -> None:
-    """The members OpenRPC 1.3.2 requires; the meta-schema itself is a network away."""
+    """Checks the members that OpenRPC 1.3.2 requires; its meta-schema is only available online."""
     assert DOCUMENT["openrpc"] == "1.3.2"
     assert set(DOCUMENT["info"]) >= {"title", "version"}
     names = [method["name"] for method in DOCUMENT["methods"]]
@@ -104,7 +104,7 @@ def test_every_field_of_a_result_is_always_there() -> None:
 
 
 def test_the_methods_that_come_later_are_known_by_name() -> None:
-    """A host that is too early hears `not_initialized`, not `method_not_found`."""
+    """A call before `initialize` gets `not_initialized` instead of `method_not_found`."""
     assert list(METHODS) == list(contract())
     assert all(METHODS[name].early == method.early for name, method in contract().items())
 
@@ -115,7 +115,7 @@ def test_params_refuse_unknown_keys() -> None:
 
 
 def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
-    """No set, no hash seed, no environment gets into it."""
+    """The order of sets, the hash seed and the environment have no influence."""
     document = schema.openrpc_json()
     assert re.fullmatch("[0-9a-f]{16}", schema.schema_hash(document))
     other = subprocess.run(
@@ -138,23 +138,23 @@ def test_every_error_kind_is_listed_once_with_its_code() -> None:
 
 
 def test_enums_are_those_of_the_node() -> None:
-    """`methods.literal` passes them on unchecked."""
+    """`methods.literal` passes them on without a check."""
     pairs: list[tuple[Json, Json, set[str]]] = [
-        (forms.Online, node_events.Online, set()),
-        (forms.TopicState, node_events.TopicState, set()),
-        (forms.PeerState, node_events.PeerState, set()),
-        (forms.Mode, Mode, set()),
+        (common_types.Online, node_events.Online, set()),
+        (common_types.TopicState, node_events.TopicState, set()),
+        (common_types.PeerState, node_events.PeerState, set()),
+        (common_types.Mode, Mode, set()),
     ]
     for literal, enum, planned in pairs:
         assert set(get_args(literal)) == {one.value for one in enum} | planned
 
 
 def test_every_node_event_has_its_event() -> None:
-    """`events.translate` closes its match with assert_never; here the other direction."""
+    """`events.translate` ends its match with assert_never; this test checks the other direction."""
     from kukuri_sidecar.rpc.feed import _STATE_KEYS
 
     told = {"log", "lagged"}
-    shared = {node_events.CandidateFound, node_events.EndpointFound}  # one event: discovery.peer_found
+    shared = {node_events.CandidateFound, node_events.EndpointFound}  # both become discovery.peer_found
     assert len(get_args(node_events.NodeEvent)) == len(events.EVENTS) - len(told) + len(shared) - 1
     assert set(_STATE_KEYS) <= set(events.EVENTS)
 
@@ -183,7 +183,7 @@ def test_structs_encode_as_their_schema_says(struct: msgspec.Struct) -> None:
 
 
 def test_the_examples_of_the_contract_decode() -> None:
-    """Requests as api.md prints them, for the methods that exist."""
+    """Typical requests for the existing methods."""
     for name, params in {
         "initialize": {
             "api_version": 1,

@@ -1,4 +1,4 @@
-"""The life of the process as a host sees it: what is served when, every error kind, every exit code."""
+"""The process from a host's view: calls allowed in each state, every error kind, every exit code."""
 
 import hashlib
 import json
@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar import errors
-from kukuri_sidecar.rpc.forms import API_VERSION
+from kukuri_sidecar.rpc.common_types import API_VERSION
 from rpc.process import TOY, Host, line
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 PEER = "00" * 32
 TOPIC = "3ae7d805f6789a6402acb70ad4096a85a56bf6804eaf25c0493ac697548d30b5"  # BLAKE3("x")
@@ -27,7 +27,7 @@ def error(host: Host, method: str, **params: Json) -> Json:
     return answer["error"]
 
 
-# --- states --------------------------------------------------------------------------------------------
+# --- states -------------------------------------------------------------------------------------------------
 
 BEFORE = {"ping", "rpc.discover", "events.subscribe", "shutdown"}
 WITH_PARAMS: dict[str, Json] = {
@@ -148,7 +148,7 @@ def test_a_ping_overtakes_what_waits_and_does_not_wait_for_imports() -> None:
         assert host.read()["id"] == 3
 
 
-# --- exit codes ----------------------------------------------------------------------------------------
+# --- exit codes ---------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -197,7 +197,7 @@ def test_a_node_that_crashes_ends_the_process_with_70() -> None:
         assert "a bug of the node" in host.stderr()
 
 
-# --- methods -------------------------------------------------------------------------------------------
+# --- methods ------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture(scope="module")
@@ -344,7 +344,7 @@ def test_topics_and_their_events() -> None:
         assert (row["name"], row["neighbors"], row["remember"], row["lagged"]) == ("x", [PEER], False, 0)
         assert host.result("topic.list", topic_ids=["11" * 32])["topics"] == []
         published = host.result("topic.publish", topic_id=TOPIC, payload_b64="aGVsbG8=")
-        # BLAKE3("hello"), as in the contract
+        # BLAKE3("hello")
         assert published["message_id"] == "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"
         assert host.result("topic.leave", topic_id=TOPIC) == {"state": "left"}
         assert host.result("events.unsubscribe", subscription=1) == {"last_seq": 3, "missed": 0}

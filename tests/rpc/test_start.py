@@ -1,4 +1,4 @@
-"""The first answer needs asyncio and msgspec, nothing else; the rest is imported behind it."""
+"""The first response needs only asyncio and msgspec; all other modules are imported after it."""
 
 import os
 import statistics
@@ -28,7 +28,7 @@ OWN_HEAVY = (
 )
 ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
 
-# What `cli.serve` imports before it reads the first byte.
+# The imports of `cli.serve` before it reads the first byte.
 SERVE = "import kukuri_sidecar.cli; from kukuri_sidecar.rpc import logs, methods, server"
 
 
@@ -41,7 +41,10 @@ def test_nothing_heavy_is_imported_before_the_first_answer() -> None:
 
 
 def test_start_to_first_answer_beside_its_floor(record_property: Callable[[str, object], None]) -> None:
-    """Printed beside what interpreter and libraries cost: on a shared machine only the ratio says much."""
+    """The time is printed beside that of interpreter and libraries.
+
+    On a shared machine only the ratio counts.
+    """
     answers, floors = [], []
     for _ in range(5):
         start = time.monotonic()
@@ -62,7 +65,7 @@ def test_start_to_first_answer_beside_its_floor(record_property: Callable[[str, 
 
 
 def test_the_rest_is_loaded_behind_the_first_answer() -> None:
-    """Without being asked: a host that pings first finds `initialize` ready."""
+    """No request is needed for that: a host that calls `ping` first finds `initialize` ready."""
     with Host() as host:
         maps = f"/proc/{host.process.pid}/maps"
         host.result("ping")

@@ -1,4 +1,4 @@
-"""The link in one loop: what it does before the loop goes on, and what it leaves for the next turn."""
+"""The link to the host within one event loop: work done at once, and work left for the next pass."""
 
 import asyncio
 import os
@@ -14,7 +14,7 @@ MANY_TURNS = 10_000
 
 
 class Ends:
-    """A link on two pipes that answers every frame with itself, and the host's ends of the pipes."""
+    """A link on two pipes that echoes every frame, and the host's ends of the pipes."""
 
     def __init__(self) -> None:
         self.has_room = True

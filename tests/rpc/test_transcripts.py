@@ -1,4 +1,4 @@
-"""The transcripts in rpc-schema/examples are documentation that is executed, as it stands."""
+"""The transcripts in rpc-schema/examples are documentation; this test executes them unchanged."""
 
 from contextlib import ExitStack
 from pathlib import Path

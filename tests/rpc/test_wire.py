@@ -1,4 +1,4 @@
-"""The real process on its pipes: framing, stray output, odd files, and nobody reading."""
+"""The real process on its pipes: framing, stray output, unusual files, and hosts that do not read."""
 
 import json
 import os
@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar.rpc.dispatch import MAX_EXECUTING
-from kukuri_sidecar.rpc.outbox import MAX_ANSWER_BYTES
+from kukuri_sidecar.rpc.stdout_queue import MAX_ANSWER_BYTES
 from rpc.process import REAL, ROOT, TOY, Host, line
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 VARIANTS = {
     "pipes, uvloop": {},
@@ -146,7 +146,7 @@ def test_a_terminal_as_stdin() -> None:
 
 
 def test_stderr_on_the_same_pipe_as_stdout() -> None:
-    """2>&1 makes stderr non-blocking as well; a host that reads gets whole lines of both."""
+    """2>&1 makes stderr non-blocking as well; a host that reads must get whole lines of both."""
     with Host("sh", "-c", 'exec "$@" 2>&1', "sh", *TOY) as host:
         host.send(line("initialize", "start", api_version=1))
         while host.read().get("id") != "start":
@@ -166,7 +166,7 @@ def test_stderr_on_the_same_pipe_as_stdout() -> None:
 
 
 def test_the_blocking_mode_of_a_shared_stdout_is_given_back() -> None:
-    """The shell that started us goes on writing to the same pipe."""
+    """The shell that started us continues to write to the same pipe."""
     reader, writer = os.pipe()
     try:
         run = subprocess.Popen(
@@ -201,7 +201,7 @@ def test_started_without_a_standard_descriptor(closed: str, code: int) -> None:
 
 
 class Ledger:
-    """A host's books of one subscription."""
+    """A host's counters for one subscription."""
 
     received, missed, last_seq, answers = 0, 0, 0, 0
 
@@ -216,12 +216,12 @@ class Ledger:
         self.missed += event.get("missed", 0)
 
 
-# --- floods --------------------------------------------------------------------------------------------
+# --- floods -------------------------------------------------------------------------------------------------
 
 
 @each_variant
 def test_more_requests_in_one_chunk_than_may_be_in_flight(env: dict[str, str]) -> None:
-    """Each is answered, the surplus with an error; the process neither blocks nor forgets one."""
+    """Each gets a response, the excess ones an error; the process neither blocks nor loses a request."""
     with Host(*TOY, env=env) as host:
         host.result("initialize", api_version=1)
         count = 600
@@ -236,7 +236,7 @@ def test_more_requests_in_one_chunk_than_may_be_in_flight(env: dict[str, str]) -
 
 @each_variant
 def test_a_host_that_does_not_read_costs_bounded_memory_and_stalls_nobody(env: dict[str, str]) -> None:
-    """200,000 events and then requests until nothing is taken: RSS and a 100 Hz ticker are watched."""
+    """200,000 events, then requests until none is accepted: checks RSS and the delay of a 100 Hz timer."""
     with Host(*TOY, env=env) as host:
         host.result("toy.tick")
         host.result("events.subscribe")
@@ -271,7 +271,7 @@ def test_a_host_that_does_not_read_costs_bounded_memory_and_stalls_nobody(env: d
 
 
 def test_what_waited_for_room_starts_when_the_host_reads() -> None:
-    """Also when nothing else ends by then, and the host sends nothing more."""
+    """This also happens when no other request ends and the host sends nothing more."""
     with Host(*TOY) as host:
         host.result("initialize", api_version=1)
         sleepers = range(MAX_EXECUTING + 4)
@@ -281,7 +281,8 @@ def test_what_waited_for_room_starts_when_the_host_reads() -> None:
         assert host.read()["id"] == "first", "so the others sleep"
         fill = [line("toy.blob", "fill", bytes=MIB)] * (MAX_ANSWER_BYTES // MIB - 1)
         host.send(*fill, line("toy.block", "block", seconds=0.3), line("toy.blob", "full", bytes=4 * MIB))
-        time.sleep(0.6)  # they end while the lane is full; a machine too busy for that only sees less here
+        # They end while the output is full; on a very busy machine this case is tested only in part.
+        time.sleep(0.6)
         ids = [host.read()["id"] for _ in range(len(fill) + 2 + len(sleepers))]
         assert sorted(ids[len(fill) + 2 :]) == list(sleepers)
 

@@ -1,7 +1,8 @@
-"""The real process with a fake node and a few more methods, to bring it into every state from outside.
+"""The real process with a fake node and some additional methods, to bring it into every state from outside.
 
-Everything between the pipes and the method table is the product's own code. TOY_LOOP=asyncio takes uvloop
-away, TOY_TRANSPORT=threads takes the transport for files and ttys.
+All code between the pipes and the method table is production code. TOY_LOOP=asyncio disables uvloop,
+TOY_TRANSPORT=threads selects the transport for files and ttys, TOY_WATCH=kqueue the detection of the host's
+end on macOS.
 """
 
 import asyncio
@@ -15,9 +16,11 @@ from msgspec import Struct
 if os.environ.get("TOY_LOOP") == "asyncio":
     sys.modules["uvloop"] = None  # type: ignore[assignment]
 
-from rpc import fake_node
+from rpc import fake_node, xnu_kqueue
 
 fake_node.install()
+if os.environ.get("TOY_WATCH") == "kqueue":
+    xnu_kqueue.install()
 
 from kukuri_sidecar import cli, errors  # noqa: E402
 from kukuri_sidecar.rpc import events, methods  # noqa: E402
@@ -87,7 +90,7 @@ def stray(call: Call) -> TextResult:
     """Do everything that tears frames in a careless sidecar."""
     print("stray print", flush=True)
     os.write(1, b"stray write\n")
-    subprocess.run(["sh", "-c", "echo stray child; cat"], timeout=5, check=True)  # cat must not eat requests
+    subprocess.run(["sh", "-c", "echo stray child; cat"], timeout=5, check=True)  # cat must not read requests
     return TextResult()
 
 
@@ -109,7 +112,7 @@ def stats(call: Call) -> StatsResult:
 
 
 class Ticker:
-    """Stands for the network side: how late does a 100 Hz timer come?"""
+    """Measures the largest delay of a 100 Hz timer, as a stand-in for network tasks."""
 
     worst_lag_s = 0.0
 

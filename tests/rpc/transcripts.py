@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-Json = Any  # what JSON holds
+Json = Any  # any JSON value
 
 EXAMPLES = Path(__file__).parents[2] / "rpc-schema" / "examples"
 
@@ -35,14 +35,14 @@ STEP = re.compile(r"(\d?)(-->|<--|exit) (.*)")
 
 
 class Transcript:
-    """One file; ``names`` holds what its placeholders have been bound to."""
+    """One file; ``names`` contains the values bound to its placeholders."""
 
     def __init__(self, path: Path) -> None:
         self.names: dict[str, Json] = {}
         self.lines = [line for line in path.read_text().splitlines() if line and not line.startswith("#")]
 
     def steps(self) -> Iterator[tuple[str, str, str]]:
-        """Yield (whose, `-->`, `<--` or `exit`, the rest of the line)."""
+        """Yield (process number, `-->`, `<--` or `exit`, the rest of the line)."""
         for line in self.lines:
             step = STEP.fullmatch(line)
             if step is None:
@@ -50,11 +50,11 @@ class Transcript:
             yield step[1], step[2], step[3]
 
     def written(self, text: str) -> bytes:
-        """Return what the host writes, its names filled in."""
+        """Return the line that the host writes, with its placeholders replaced."""
         return NAME.sub(lambda found: str(self.names[found[0]]), text).encode() + b"\n"
 
     def difference(self, wanted: Json, got: Json, path: str = "$") -> str | None:
-        """Say where ``got`` is not as ``wanted``, or None."""
+        """Return the first difference between ``got`` and ``wanted``, or None."""
         if isinstance(wanted, str) and wanted in TYPES:
             is_bool_for_int = wanted == "<int>" and isinstance(got, bool)
             return (

@@ -1,4 +1,4 @@
-"""Swarms of nodes that publish with confirmation while a part of them dies; what their logs say afterwards.
+"""Swarms that publish with confirmation while some nodes die, and the analysis of their logs.
 
 ``python -m sim.acked --seeds 100`` counts, over many seeds, the acknowledged messages that survivors miss.
 """
@@ -21,9 +21,9 @@ from sim.nodes import Node, World, simulated_world, until
 
 SWARM = 12
 RATE_PER_S = 5
-LIVED_S = 130.0  # two shuffles: members know more of each other than their neighbours
-DEATH_NOTICED_S = 15.0  # the idle time of a connection
-DEATHS = ([3], [6], [2, 2, 2])  # so many at once, in one or more waves
+LIVED_S = 130.0  # two shuffles, so that members know more peers than their neighbors
+DEATH_NOTICED_S = 15.0  # the idle timeout of a connection
+DEATHS = ([3], [6], [2, 2, 2])  # number of deaths per wave
 
 
 async def swarm(world: World, rng: Random) -> list[Node]:
@@ -37,7 +37,7 @@ async def swarm(world: World, rng: Random) -> list[Node]:
 
 
 class Run:
-    """A swarm that publishes all the time; some of it dies."""
+    """A swarm that publishes continuously while some of its nodes die."""
 
     def __init__(self, world: World, nodes: list[Node], rng: Random) -> None:
         self.world, self.nodes, self.rng = world, nodes, rng
@@ -46,7 +46,7 @@ class Run:
         self.published: list[Published] = []
 
     async def publish_for(self, seconds: float) -> None:
-        """Let a random living node publish now and then, with confirmation."""
+        """Let random live nodes publish periodically, with confirmation."""
         end = anyio.current_time() + seconds
         while anyio.current_time() < end:
             node = self.rng.choice([node for node in self.nodes if node not in self.killed])
@@ -90,7 +90,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a swarm; ``first_death`` and ``last_death`` are times of its history."""
+    """Result of a run; ``first_death`` and ``last_death`` are times of its history."""
 
     history: History
     first_death: float
@@ -98,7 +98,10 @@ class Outcome:
 
 
 async def decimate(world: World, rng: Random, deaths: list[int]) -> Outcome:
-    """Kill members in waves, seven seconds apart, while all publish; go on until everybody has noticed."""
+    """Kill members in waves, seven seconds apart, while all publish.
+
+    Continue until all deaths are noticed.
+    """
     talk = Run(world, await swarm(world, rng), rng)
     await talk.publish_for(3)
     first_death = last_death = anyio.current_time()
@@ -112,7 +115,7 @@ async def decimate(world: World, rng: Random, deaths: list[int]) -> Outcome:
 
 
 def survey(seeds: int) -> None:
-    """Print one line for each way to die."""
+    """Print one line per pattern of deaths."""
     print(f"{seeds} runs of {SWARM} nodes    acked   lost   cut off: runs  messages")
     for deaths in DEATHS:
         acked = losses = runs = stranded = 0
@@ -138,7 +141,7 @@ def _run(seed: int, deaths: list[int]) -> Outcome:
 
 
 def main() -> None:
-    """Parse the command line and count."""
+    """Parse the command line and run the survey."""
     parser = argparse.ArgumentParser(prog="python -m sim.acked", description=__doc__)
     parser.add_argument("--seeds", type=int, default=100)
     survey(parser.parse_args().seeds)

@@ -1,4 +1,4 @@
-"""DHT services on the virtual clock: the production `Dht` in a network that writes its datagrams down."""
+"""DHT services on the virtual clock: the production `Dht` in a network that records its datagrams."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import NamedTuple
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
-from kukuri_sidecar.node.agenda import Agenda
-from kukuri_sidecar.node.dht.service import Dht, RawDatagram
+from kukuri_sidecar.node.dht.dht import Dht, RawDatagram
 from kukuri_sidecar.node.servers.dht_server import LOCAL
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.config import DhtConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.krpc import Message
@@ -23,7 +23,7 @@ LATENCY_S = 0.02
 
 
 class Carried(NamedTuple):
-    """One datagram that was sent."""
+    """One sent datagram."""
 
     at: float
     sender: SocketAddr
@@ -32,12 +32,15 @@ class Carried(NamedTuple):
 
 
 class DhtNet:
-    """Carries datagrams between services; what goes to nobody is lost, and everything is in ``carried``."""
+    """Carries datagrams between services and records them in ``carried``.
 
-    def __init__(self, tasks: TaskGroup, agenda: Agenda, rng: Random) -> None:
+    Those without a receiver are lost.
+    """
+
+    def __init__(self, tasks: TaskGroup, timer_queue: TimerQueue, rng: Random) -> None:
         self.carried: list[Carried] = []
         self.is_up = True
-        self._tasks, self._agenda, self._rng = tasks, agenda, rng
+        self._tasks, self._timer_queue, self._rng = tasks, timer_queue, rng
         self._services: dict[SocketAddr, Dht] = {}
         self._scopes: dict[Dht, anyio.CancelScope] = {}
 
@@ -54,7 +57,7 @@ class DhtNet:
         dht = Dht(
             config=config,
             bootstrap=bootstrap,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             rng=self._rng,
             send=partial(self._send, bound),
             on_public_address=lambda: None,
@@ -65,11 +68,11 @@ class DhtNet:
         return dht
 
     async def switch_on(self, dht: Dht) -> None:
-        """Let a service run, again or for the first time."""
+        """Run a service, again or for the first time."""
         await self._tasks.start(self._run, dht)
 
     def switch_off(self, dht: Dht) -> None:
-        """End its ``run``."""
+        """End the service's ``run``."""
         self._scopes.pop(dht).cancel()
 
     async def _run(self, dht: Dht, *, task_status: TaskStatus[None]) -> None:
@@ -85,7 +88,7 @@ class DhtNet:
             self.carried.append(Carried(anyio.current_time(), sender, to, decode(data)))
             if self.is_up and to in self._services:
                 at = anyio.current_time() + LATENCY_S
-                self._agenda.set(object(), at, partial(self._deliver, data, sender, to))
+                self._timer_queue.set(object(), at, partial(self._deliver, data, sender, to))
 
     def _deliver(self, data: bytes, sender: SocketAddr, to: SocketAddr, now: float) -> None:
         self._services[to].datagrams([(data, sender)])
@@ -93,9 +96,9 @@ class DhtNet:
 
 @asynccontextmanager
 async def dht_net(rng: Random) -> AsyncIterator[DhtNet]:
-    """Run a network and the services that a test makes in it."""
-    agenda = Agenda()
+    """Run a network and the services that a test starts in it."""
+    timer_queue = TimerQueue()
     async with anyio.create_task_group() as tasks:
-        await tasks.start(agenda.run)
-        yield DhtNet(tasks, agenda, rng)
+        await tasks.start(timer_queue.run)
+        yield DhtNet(tasks, timer_queue, rng)
         tasks.cancel_scope.cancel()

@@ -1,7 +1,8 @@
-"""``python -m sim.dht_report``: the figures of the production DHT core beside those of the Rust policy.
+"""``python -m sim.dht_report``: figures of the production DHT core beside those of the Rust policy.
 
-The Rust policy is pubky mainline's (all of the closest 20 at once, 2 s for each), simulated in the same way
-for mainline-dht.md section 5. Every part runs in a process of its own, whose memory says what a node takes.
+The Rust policy is that of pubky mainline: query all of the closest 20 at once, with a timeout of 2 s each. It
+was simulated with the same model. Every part runs in a separate process, so that its memory use per node can
+be measured.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from sim.dht_scenarios import Churn, Figures, churn, look_up, publish, settled, 
 DEAD = (0.0, 0.2, 0.6)
 GROWTH_DEAD = 0.2
 SYBILS, SYBIL_ITEMS = 200, 10
-# dead -> first p50/p95, complete p50/p95 (s), queries; mainline-dht.md section 5, last column, 10,000 nodes
+# share of dead nodes -> first p50/p95, complete p50/p95 (s), queries; simulated with 10,000 nodes
 RUST = {
     0.0: (0.17, 0.25, 0.67, 0.98, 118),
     0.2: (0.19, 0.30, 2.22, 2.31, 120),
@@ -30,7 +31,7 @@ HEADING = "  nodes  dead    found   first p50/p95   complete p50/p95   queries  
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """Look-ups in one network with a part of it dead."""
+    """Lookups in one network with a given share of dead nodes."""
 
     found: float
     first_s: tuple[float, float]
@@ -39,14 +40,14 @@ class Row:
 
     @classmethod
     def of(cls, figures: Figures) -> Row:
-        """Sum up."""
+        """Summarise the figures."""
         first_s = figures.first_s(50), figures.first_s(95)
         return cls(figures.found, first_s, (figures.took_s(50), figures.took_s(95)), figures.questions)
 
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """What one size of network gave."""
+    """Results for one network size."""
 
     nodes: int
     node_kib: float
@@ -56,7 +57,7 @@ class Network:
 
 
 def measure(nodes: int, seed: int, items: int, is_byte_level: bool) -> Network:
-    """Settle a network, look up with more and more dead, then surround some keys with liars."""
+    """Build a network, measure lookups with more and more dead nodes, then surround some keys with Sybils."""
     started = time.process_time()
     sim, _ = settled(nodes, seed, is_byte_level=is_byte_level)
     published, _ = publish(sim, items)

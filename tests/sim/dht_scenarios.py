@@ -1,4 +1,4 @@
-"""What is measured in the DHT's simulations; test_dht_sim holds it against targets, dht_report prints it."""
+"""Scenarios of the DHT simulation; test_dht_sim compares them with targets, dht_report prints them."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ HOUR_S = 3_600.0
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """Many look-ups of one kind."""
+    """Many lookups of one kind."""
 
     dead: float
     reports: Sequence[LookupReport]
     accuracy: float
-    """Share of the truly closest 8 among those that answered."""
+    """Share of the truly closest 8 nodes among those that answered."""
 
     @property
     def found(self) -> float:
@@ -53,14 +53,14 @@ def percentile(values: Sequence[float], percent: int) -> float:
     return sorted(values)[min(len(values) - 1, len(values) * percent // 100)]
 
 
-# --- a settled network -------------------------------------------------------------------------------------
+# --- a settled network --------------------------------------------------------------------------------------
 
 
 def settled(nodes: int, seed: int, *, is_byte_level: bool = False) -> tuple[DhtSim, float]:
-    """Return a network and the CPU seconds that it took to make."""
+    """Return a network and the CPU seconds that its construction took."""
     started = time.process_time()
     gc.collect()
-    gc.disable()  # a collection looks at millions of objects, none of them garbage
+    gc.disable()  # a collection would visit millions of objects, none of them garbage
     sim = DhtSim(seed, is_byte_level=is_byte_level)
     sim.settle(nodes)
     gc.enable()
@@ -85,7 +85,7 @@ def publish(sim: DhtSim, count: int, value_bytes: int = VALUE_BYTES) -> tuple[li
 def look_up(
     sim: DhtSim, items: Sequence[MutableItem], dead: float, policy: Policy = Policy.COMPLETE
 ) -> Figures:
-    """Kill a part of the network, find every item from a random survivor, and revive the dead."""
+    """Kill some nodes, find every item from a random survivor, and revive the dead."""
     sim.kill(dead)
     alive, reports, hits, judged = sim.alive, [], 0, 0
     for i, item in enumerate(items):
@@ -100,12 +100,12 @@ def look_up(
     return Figures(dead, reports, hits / 8 / judged)
 
 
-# --- churn -------------------------------------------------------------------------------------------------
+# --- churn --------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Churn:
-    """Hours of coming and going."""
+    """Results of hours of churn."""
 
     found: int
     lookups: int
@@ -126,10 +126,10 @@ def churn(
     every_s: float = 20.0,
     half_life_s: float = HOUR_S,
 ) -> Churn:
-    """Nodes live for an exponential time and are replaced; items are published every hour; somebody looks."""
+    """Replace nodes after exponential lifetimes, publish items every hour, and look them up meanwhile."""
     sim = DhtSim(seed)
     sim.join(nodes)
-    publishers = sim.nodes[:items]  # they stay
+    publishers = sim.nodes[:items]  # these nodes stay
     secrets = [SecretKey(sim.rng.randbytes(32)) for _ in publishers]
     published = [0.0] * items
     found = lookups = deaths = seq = 0
@@ -157,11 +157,11 @@ def churn(
     return Churn(found, lookups, deaths, (sim.datagrams - datagrams) / elapsed / nodes)
 
 
-# --- Sybils ------------------------------------------------------------------------------------------------
+# --- Sybils -------------------------------------------------------------------------------------------------
 
 
 class Liar:
-    """A core that knows only its accomplices, swallows what it is given to store, and has nothing."""
+    """A core that returns only its accomplices, discards what it should store, and has no items."""
 
     def __init__(self, info: NodeInfo) -> None:
         self.info = info
@@ -183,7 +183,7 @@ class Liar:
 
 
 def surround(sim: DhtSim, target: bytes, count: int, networks: int = 5, near_bits: int = 30) -> list[SimNode]:
-    """Place liars within 2^-``near_bits`` of ``target``, on few /24s; the neighbourhood knows them."""
+    """Place Sybils within 2^-``near_bits`` of ``target``, in few /24s; the nodes around it know them."""
     liars = []
     prefix = key_of(target) >> ID_BITS - near_bits << ID_BITS - near_bits
     for i in range(count):

@@ -1,4 +1,4 @@
-"""A stand-in for `node.dht.Dht` on the virtual clock: one store with the expiry of real nodes, no network."""
+"""Replaces `node.dht.Dht` on the virtual clock: a single store that expires items as real nodes do."""
 
 from __future__ import annotations
 
@@ -32,12 +32,13 @@ SENDER = SocketAddr("192.0.2.1", 6881)
 
 @dataclass(eq=False)
 class SimDht:
-    """``puts`` is what was stored when. ``is_up`` False: nobody answers."""
+    """``puts`` records stored items with their times. With ``is_up`` False no node answers."""
 
     is_up: bool = True
     puts: list[tuple[float, MutableItem]] = field(default_factory=list)
     attempts: list[float] = field(default_factory=list)
-    replays: list[MutableItem] = field(default_factory=list)  # what liars answer with, before anybody else
+    # Old items that hostile nodes return before any other answer.
+    replays: list[MutableItem] = field(default_factory=list)
     cancelled: int = 0
     _kept: dict[Target, tuple[MutableItem, float]] = field(default_factory=dict)
 

@@ -1,8 +1,8 @@
 """Thousands of production DHT nodes on one virtual clock.
 
-Two levels: ``Engine`` exchanging messages as objects, or ``DhtCore`` exchanging datagrams. The round trip of
-each question is log-normal with median 120 ms and sigma 0.6, as in mainline-dht.md section 5; the dead are
-silent; datagrams can be lost. Same seed, same run.
+Two levels: ``Engine`` exchanges messages as objects, ``DhtCore`` exchanges datagrams. The round trip time of
+each query is log-normal with median 120 ms and sigma 0.6; dead nodes are silent; datagrams can be lost. The
+same seed gives the same run.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 MEDIAN_RTT_S, SIGMA = 0.12, 0.6
-QUERY_BYTES = 105  # of a get that is not read-only; what an object costs on the wire
+QUERY_BYTES = 105  # size of a get that is not read-only; used for messages exchanged as objects
 CONFIG = DhtConfig(mode="server")
 
 Effect = Outgoing | DhtEffect
@@ -52,7 +52,7 @@ def resident_bytes() -> int:
 
 
 class SimNode:
-    """A node and where it stands."""
+    """A node with its address and state."""
 
     __slots__ = ("addr", "core", "info", "is_alive", "wakes_at")
 
@@ -65,7 +65,7 @@ class SimNode:
 
 
 class DhtSim:
-    """The network. Add nodes, let them ``run``, ask with ``lookup`` and ``wait``."""
+    """The network. Add nodes, let them ``run``, start a ``lookup`` and ``wait`` for it."""
 
     def __init__(
         self, seed: int, *, is_byte_level: bool = False, loss: float = 0.0, config: DhtConfig = CONFIG
@@ -79,14 +79,14 @@ class DhtSim:
         self.by_addr: dict[SocketAddr, SimNode] = {}
         self.datagrams = 0
         self.node_bytes = 0.0
-        """Resident memory of a settled node, what the simulator keeps for it included."""
+        """Resident memory per settled node, including the simulator's own data."""
         self.on_effect: Callable[[SimNode, Effect], None] | None = None
         self._heap: list[tuple[float, int, SimNode, SocketAddr | None, object, float]] = []
         self._serial = 0
         self._lookups = 0
         self._reports: dict[int, LookupReport] = {}
 
-    # --- building --------------------------------------------------------------------------------------
+    # --- construction ---------------------------------------------------------------------------------------
 
     def add(
         self,
@@ -98,7 +98,7 @@ class DhtSim:
         saved: tuple[NodeInfo, ...] = (),
         is_settled: bool = False,
     ) -> SimNode:
-        """Start a node at a public address of its own, with a BEP 42 id; it knows the addresses given."""
+        """Start a node at a separate public address, with a BEP 42 id; it knows the given addresses."""
         addr = addr or self._free_addr()
         rng = self.rng
         node_id = node_id or make_node_id(addr.host, rng)
@@ -124,8 +124,8 @@ class DhtSim:
         return node
 
     def join(self, count: int, *, every_s: float = 0.05, settle_s: float = 15.0) -> None:
-        """Let ``count`` nodes join one after the other, each through three of those before it."""
-        gc.disable()  # nothing here is cyclic garbage, and a collection looks at a million objects
+        """Let ``count`` nodes join one after the other, each through three earlier ones."""
+        gc.disable()  # there is no cyclic garbage, and a collection would visit a million objects
         for _ in range(count):
             alive = self.nodes[-2_000:]
             self.add(self.rng.sample(alive, min(3, len(alive))))
@@ -134,10 +134,10 @@ class DhtSim:
         gc.enable()
 
     def settle(self, count: int, per_bucket: int = BUCKET_SIZE) -> None:
-        """Add ``count`` nodes that have run for long: ``per_bucket`` random contacts in each bucket.
+        """Add ``count`` nodes with full tables: ``per_bucket`` random contacts in each bucket.
 
-        What would take minutes of joining; no message is sent. The tables are filled by the production code,
-        and nobody looks after them from now on: nothing but look-ups is measured.
+        This replaces minutes of joining; no message is sent. The production code fills the tables. Their
+        maintenance is switched off, so that only lookups are measured.
         """
         identities = []
         for _ in range(count):
@@ -148,7 +148,7 @@ class DhtSim:
         before = resident_bytes()
         for info, own_key in zip(identities, keys, strict=True):
             table = self._settled(info).table
-            low, end = 0, count  # of the keys that share all higher bits with ours
+            low, end = 0, count  # the range of keys that share all higher bits with ours
             for size in range(ID_BITS - 1, -1, -1):
                 middle = bisect_left(keys, (own_key >> size | 1) << size, low, end)
                 near, far = ((low, middle), (middle, end))[:: -1 if own_key >> size & 1 else 1]
@@ -172,24 +172,24 @@ class DhtSim:
 
     @staticmethod
     def engine(node: SimNode) -> Engine:
-        """Return what is inside, at either level."""
+        """Return the node's engine, at either level."""
         return node.core if isinstance(node.core, Engine) else node.core._engine
 
     def kill(self, fraction: float, keep: Iterable[SimNode] = ()) -> None:
-        """Silence a part of the network at once; no table notices by itself."""
+        """Silence a share of the nodes at once; routing tables do not notice by themselves."""
         kept = {id(node) for node in keep}
         for node in self.rng.sample(self.nodes, int(len(self.nodes) * fraction)):
             if id(node) not in kept:
                 node.is_alive = False
 
     def bury(self, node: SimNode) -> None:
-        """Silence one node for good."""
+        """Silence one node permanently."""
         node.is_alive = False
         self.nodes.remove(node)
         del self.by_addr[node.addr]
 
     def revive(self) -> None:
-        """Give everybody a voice again; what they missed stays missed."""
+        """Let all nodes answer again; they do not get missed messages."""
         for node in self.nodes:
             if not node.is_alive:
                 node.is_alive = True
@@ -198,18 +198,18 @@ class DhtSim:
 
     @property
     def alive(self) -> list[SimNode]:
-        """Who still lives."""
+        """Return the live nodes."""
         return [node for node in self.nodes if node.is_alive]
 
-    # --- asking ----------------------------------------------------------------------------------------
+    # --- lookups --------------------------------------------------------------------------------------------
 
     def next_id(self) -> LookupId:
-        """Return a fresh look-up id."""
+        """Return a new lookup id."""
         self._lookups += 1
         return LookupId(self._lookups)
 
     def start(self, node: SimNode, command: Command) -> None:
-        """Have ``node`` begin a look-up."""
+        """Let ``node`` start a lookup."""
         core = node.core
         effects = (
             core.command(command, self.now) if isinstance(core, Engine) else core.handle(command, self.now)
@@ -217,22 +217,22 @@ class DhtSim:
         self._perform(node, effects, None, 0.0)
 
     def wait(self, lookup: LookupId) -> LookupReport:
-        """Let time pass until the look-up is over."""
+        """Let time pass until the lookup has ended."""
         while lookup not in self._reports:
             assert self._step(inf), "the network fell asleep"
         return self._reports.pop(lookup)
 
     def do(self, node: SimNode, command: Command) -> LookupReport:
-        """Start a look-up and wait for its end."""
+        """Start a lookup and wait for its end."""
         self.start(node, command)
         return self.wait(command.lookup)
 
     def closest(self, target: bytes, count: int) -> list[SimNode]:
-        """Return the living nodes that are truly closest: the oracle."""
+        """Return the live nodes that are truly closest, as the reference."""
         key = key_of(target)
         return heapq.nsmallest(count, self.alive, key=lambda node: key_of(node.info.node_id) ^ key)
 
-    # --- time ------------------------------------------------------------------------------------------
+    # --- time -----------------------------------------------------------------------------------------------
 
     def run(self, seconds: float) -> None:
         """Let virtual time pass."""

@@ -1,4 +1,4 @@
-"""What gossip costs one node: memory under a flood of false announcements, CPU for a message passed on."""
+"""Cost of gossip for one node: memory under a flood of false announcements, CPU per forwarded message."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Neighbor, Priority, decode, encode, frame
 from kukuri_sidecar.wire.ids import MessageId
 
-IDS_PER_FRAME = 116  # as many as a frame of 4,096 bytes holds; what Rust sends
+IDS_PER_FRAME = 116  # as many as fit a frame of 4,096 bytes; Rust nodes send this many
 FLOOD_S = 60.0
 HONEST_EVERY = 1_000  # false announcements between two honest messages
 LIAR, FRIEND = 1, 2
@@ -22,15 +22,15 @@ LIAR, FRIEND = 1, 2
 
 @dataclass(frozen=True, slots=True)
 class IHaveFlood:
-    """What a million false promises left behind."""
+    """Effect of a million false announcements."""
 
-    grown_bytes: int  # the most that was allocated at once, over what was there before
-    delivered: float  # part of the honest messages
-    asked: int  # Grafts that the liar could make us send
+    grown_bytes: int  # peak of allocated memory above the start
+    delivered: float  # share of the honest messages
+    asked: int  # Grafts that we sent to the attacker
 
 
 def ihave_flood(ids: int, config: GossipConfig | None = None) -> IHaveFlood:
-    """Let one neighbor announce ``ids`` messages that do not exist, in a minute, beside an honest one."""
+    """Let one neighbor announce ``ids`` nonexistent messages in a minute, beside an honest neighbor."""
     core = _core_with_neighbors(2, config)
     rng = Random(0)
     tracemalloc.start()
@@ -56,7 +56,7 @@ def ihave_flood(ids: int, config: GossipConfig | None = None) -> IHaveFlood:
 
 
 def cpu_per_message_us(size: int, fan_out: int, count: int = 20_000) -> float:
-    """Return µs of CPU to receive a message, check it and hand it on: decode, hash, core, encode once."""
+    """Return the µs of CPU to receive, check and forward a message: decode, hash, core, encode once."""
     core = _core_with_neighbors(fan_out + 1)
     rng = Random(0)
     contents = [rng.randbytes(size) for _ in range(count)]

@@ -18,9 +18,9 @@ mpl.use("Agg")
 COUNT = 1_000
 KILLED = (0.8, 0.9, 0.95)
 KILL_TIMES_S = (0.0, 0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0)
-SPLIT = (30, 1_800.0)  # nodes, seconds apart
+SPLIT = (30, 1_800.0)  # nodes, seconds of separation
 SPLIT_SHOWN_S = 10.0
-SEEDS = range(3)  # a line is the mean of so many swarms
+SEEDS = range(3)  # each line is the mean of these swarms
 POLICIES = {"iroh-gossip 0.101": (UPSTREAM, "#c9772b"), "kukuri-sidecar": (GossipConfig(), "#1f5fa8")}
 INK, PALE = "#333333", "#dddddd"
 
@@ -28,7 +28,7 @@ Line = tuple[list[float], list[float]]
 
 
 def after_deaths(config: GossipConfig) -> list[Line]:
-    """Return for each of ``KILLED`` when messages were sent and the part of the living that heard them."""
+    """Return for each of ``KILLED`` the send times and the share of live nodes that got each message."""
     swarms = [settled(COUNT, seed, config) for seed in SEEDS]
     lines = []
     for killed in KILLED:
@@ -38,15 +38,15 @@ def after_deaths(config: GossipConfig) -> list[Line]:
 
 
 def after_partition(config: GossipConfig) -> Line:
-    """Return the same for two halves that can reach one another again."""
+    """Return the same for two halves that can reach each other again."""
     runs = [partition(*SPLIT, seed, config, limit_s=SPLIT_SHOWN_S).delivery for seed in SEEDS]
     times = [float(second) for second in range(int(SPLIT_SHOWN_S) + 1)]
-    # A swarm that is whole stays so: its run ends there.
+    # A swarm that has merged stays merged, so its run ends there.
     return times, [mean(run[min(i, len(run) - 1)][1] for run in runs) for i in range(len(times))]
 
 
 def draw(path: str) -> None:
-    """Run the simulations with both policies and write one picture."""
+    """Run the simulations with both policies and save one picture."""
     from matplotlib import pyplot as plt
 
     mpl.rcParams.update({"font.size": 10, "axes.titlesize": 11, "text.color": INK, "axes.labelcolor": INK})
@@ -69,7 +69,7 @@ def draw(path: str) -> None:
 
 
 def dress(axes: Axes, title: str) -> None:
-    """Leave of a panel's frame what helps to read it."""
+    """Remove superfluous lines from a panel's frame."""
     axes.set_title(title, loc="left")
     axes.set(xlim=(0, 10), ylim=(-2, 104), xticks=range(0, 11, 2), yticks=range(0, 101, 25))
     axes.grid(axis="y", color=PALE, lw=0.8)

@@ -1,7 +1,7 @@
-"""``python -m sim.gossip_report --nodes 100 1000``: our gossip beside the Rust figures, as a table.
+"""``python -m sim.gossip_report --nodes 100 1000``: our gossip beside the figures of Rust, as a table.
 
-Run with ``PYTHONPATH=sidecar:tests``. Upstream's scenarios, seeds and statistics (gossip-wire section 4),
-then what upstream does not simulate: mass failure, partition, churn, a join flood. With more than a thousand
+Run with ``PYTHONPATH=sidecar:tests``. First iroh-gossip's own scenarios with its seeds and statistics, then
+scenarios that it does not simulate: mass failure, partition, churn, a join flood. With more than a thousand
 nodes only our policy runs, and with one seed: a scenario of 10,000 takes minutes.
 """
 
@@ -19,7 +19,7 @@ from sim.gossip_scenarios import churn, join_flood, kill, partition, settled
 from sim.gossip_sim import UPSTREAM_SEEDS, run_scenario
 from sim.kernel import in_a_copy
 
-# Real Rust v0.101.0, gossip-wire section 4: RMR, LDH, duration in ms; missed 0 everywhere.
+# Measured with iroh-gossip 0.101.0: RMR, LDH, duration in ms; no message was missed.
 RUST = {
     ("single", 20): (0.145, 3.0, 94),
     ("single", 100): (0.101, 5.8, 177),
@@ -30,12 +30,12 @@ RUST = {
     ("all", 20): (1.36, 5.7, 500),
     ("all", 100): (1.06, 10.6, 699),
 }
-# The same unmodified code with its own random numbers, all four seeds: mean neighbors after bootstrap.
+# The same code with other random numbers, all four seeds: mean number of neighbors after bootstrap.
 RUST_ACTIVE = {20: 4.35, 100: 4.28, 1000: 4.21}
 POLICIES = {"upstream's": UPSTREAM, "ours": GossipConfig()}
 MAX_COMPARED_NODES = 1_000
-# Upstream's state machines after killing a part of 1,000 nodes, gossip-wire section 4: delivery of single
-# messages at 0, 1, 2, 4 and 30 s.
+# iroh-gossip's state machines after killing a share of 1,000 nodes: delivery of single messages at 0, 1, 2, 4
+# and 30 s.
 SPEC_FAILURE = {
     0.3: (1.0, 1.0, 1.0, 1.0, 1.0),
     0.5: (0.992, 1.0, 1.0, 1.0, 1.0),
@@ -46,17 +46,17 @@ SPEC_FAILURE = {
 FAILURE_TIMES = (0.0, 1.0, 2.0, 4.0, 30.0)
 FAILURE_SEEDS = range(3)
 FLOOD_SEEDS = range(5)
-MAX_BURST_NODES = 200  # every node sends: the square of this many deliveries a round
+MAX_BURST_NODES = 200  # every node sends, so the deliveries per round grow with the square of this number
 BURST_ROUNDS = 5
 
 
 def policies(count: int) -> dict[str, GossipConfig]:
-    """Return what is worth simulating with so many nodes."""
+    """Return the policies that can be simulated with this many nodes."""
     return POLICIES if count <= MAX_COMPARED_NODES else {"ours": GossipConfig()}
 
 
 def scenarios(nodes: list[int]) -> None:
-    """Print upstream's three scenarios."""
+    """Print iroh-gossip's three scenarios."""
     print("scenario  nodes  policy       RMR    LDH   duration  missed  neighbors")
     for scenario in ("single", "multi", "all"):
         for count in nodes:
@@ -81,7 +81,7 @@ def scenarios(nodes: list[int]) -> None:
 
 
 def failures(count: int) -> None:
-    """Print delivery after mass failures; each swarm settles once and dies in five ways."""
+    """Print delivery after mass failures; each swarm settles once and is then killed in five ways."""
     print(f"\nkilled of {count:5}  policy        0 s    1 s    2 s    4 s   30 s  largest part  neighbors")
     if count == 1_000:
         for killed, spec in SPEC_FAILURE.items():
@@ -100,7 +100,7 @@ def failures(count: int) -> None:
 
 
 def partitions(largest: int) -> None:
-    """Print how split swarms grow together."""
+    """Print how split swarms merge again."""
     print("\npartition                            policy      whole after        Joins  probes")
     mixed = "20 % ours"
     for count, split_s in ((10, 1_800.0), (30, 1_800.0), (200, 120.0)):
@@ -141,7 +141,7 @@ def disorder(count: int) -> None:
 
 
 def floods(largest: int) -> None:
-    """Print what a flood of joining strangers leaves of a peer's neighborhood."""
+    """Print the effect of a flood of joining peers on one peer's neighbors."""
     print(
         "\njoin flood, one minute               policy      honest neighbors: worst   mean  >= 2   delivery"
     )
@@ -159,7 +159,7 @@ def floods(largest: int) -> None:
 
 
 def costs() -> None:
-    """Print what a flood of announcements and what a message costs one node."""
+    """Print the cost of a flood of announcements and of a message for one node."""
     flood = ihave_flood(1_000_000)
     print(
         f"\na million false announcements in a minute: at most {flood.grown_bytes / 2**20:.1f} MiB more,"
@@ -200,7 +200,7 @@ def main() -> None:
     disorder(min(arguments.nodes))
     floods(largest)
     costs()
-    used = time.process_time() - started + sum(os.times()[2:4])  # the copies' too
+    used = time.process_time() - started + sum(os.times()[2:4])  # includes the child processes
     print(f"\n{used:.0f} s of CPU")
 
 

@@ -1,4 +1,4 @@
-"""What upstream's simulator does not play: mass failure, partition, churn. Each returns its figures."""
+"""Scenarios that iroh-gossip's simulator lacks: mass failure, partition, churn. Each returns its figures."""
 
 from __future__ import annotations
 
@@ -13,18 +13,19 @@ from kukuri_sidecar.wire.gossip_messages import Join, Neighbor, Priority
 from sim.gossip_sim import GossipSim, SimNode
 from sim.kernel import LinkConfig
 
-QUIET_S = 180.0  # before the failure, as the spec's figures
-IDLE_TIMEOUT_S = (15.0, 30.0)  # QUIC notices a death in this time
-DIAL_TIMEOUT_S = 5.0  # our handshake deadline
-COUNTED_FOR_S = 5.0  # a message counts where it arrived in this time; upstream's round timeout
+QUIET_S = 180.0  # before the failure, so that the views have settled
+IDLE_TIMEOUT_S = (15.0, 30.0)  # QUIC notices a death within this time
+DIAL_TIMEOUT_S = 5.0  # our handshake timeout
+COUNTED_FOR_S = 5.0  # a message counts if it arrives within this time; iroh-gossip's round timeout
 
 
 class Tracker:
-    """Counts who got which message in time."""
+    """Counts which peers received which message in time."""
 
     def __init__(self, sim: GossipSim) -> None:
         self.sim = sim
-        self._sent: dict[bytes, tuple[float, set[int]]] = {}  # content -> (when, who got it in time)
+        # Content -> (send time, peers that received it in time).
+        self._sent: dict[bytes, tuple[float, set[int]]] = {}
         self._serial = 0
         sim.on_delivered = self._delivered
 
@@ -37,12 +38,12 @@ class Tracker:
         return content
 
     def ratio(self, content: bytes, members: set[int]) -> float:
-        """Return the part of ``members`` that got ``content`` in time, the sender not counted."""
+        """Return the share of ``members`` that received ``content`` in time, without the sender."""
         got = self._sent[content][1]
         return (len(got & members) - 1) / (len(members) - 1)
 
     def has(self, content: bytes, number: int) -> bool:
-        """Say whether one peer got ``content`` in time."""
+        """Say whether one peer received ``content`` in time."""
         return number in self._sent[content][1]
 
     def _delivered(self, node: SimNode, effect: Delivered) -> None:
@@ -53,7 +54,7 @@ class Tracker:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Delivery of single messages sent so many seconds after the failure, and the overlay at the end."""
+    """Delivery of single messages by their time after the failure in seconds, and the overlay at the end."""
 
     delivery: dict[float, float]
     largest_part: float
@@ -61,7 +62,7 @@ class Failure:
 
 
 def settled(count: int, seed: int, config: GossipConfig | None = None, quiet_s: float = QUIET_S) -> GossipSim:
-    """Return a swarm that has lived quietly for a while."""
+    """Return a swarm that has run without traffic for a while."""
     sim = GossipSim(count, seed, config)
     sim.bootstrap()
     sim.run(quiet_s)
@@ -74,7 +75,7 @@ def kill(
     times: tuple[float, ...] = (0.0, 1.0, 2.0, 4.0, 10.0, 30.0),
     notice_s: Callable[[], float] | None = None,
 ) -> Failure:
-    """Kill a part of a settled swarm at once; neighbors notice after one latency unless told otherwise."""
+    """Kill a share of a settled swarm at once; neighbors notice after one latency by default."""
     numbers = list(range(len(sim.nodes)))
     sim.rng.shuffle(numbers)
     sim.crash(numbers[: round(len(numbers) * killed)], notice_s)
@@ -94,9 +95,9 @@ def kill(
 
 
 def first_neighbors_die(seed: int, config: GossipConfig | None = None) -> float:
-    """Let five plain and five peers of ours join one after another, then kill the first and two more.
+    """Let five plain nodes and five sidecars join one after another, then kill the first and two more.
 
-    Returns the worst delivery of what the living say later than 35 s after that, when all have noticed.
+    Returns the worst delivery of messages sent 35 s later, when all deaths have been noticed.
     """
     sim = GossipSim(0, seed, config, LinkConfig(latency_s=(0.0005, 0.002)))
     sim.dial_timeout_s = DIAL_TIMEOUT_S
@@ -117,13 +118,14 @@ def first_neighbors_die(seed: int, config: GossipConfig | None = None) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Healing:
-    """How a split swarm grew together: seconds until a message reached everybody, and what it cost."""
+    """How a split swarm merged: seconds until a message reached all peers, and the cost."""
 
     before: float  # delivery while split
-    healed_after_s: float | None  # None: not within the time given
+    healed_after_s: float | None  # None: not within the limit
     joins: int
     probes: int
-    delivery: tuple[tuple[float, float], ...]  # (seconds after the heal, part that heard what was sent then)
+    # (seconds after the heal, share of peers that received a message sent then).
+    delivery: tuple[tuple[float, float], ...]
 
 
 def partition(
@@ -138,9 +140,9 @@ def partition(
     plain: float = 0.0,
     plain_config: GossipConfig | None = None,
 ) -> Healing:
-    """Split a swarm in halves for ``split_s``, heal the network, publish every second until all hear of it.
+    """Split a swarm in halves for ``split_s``, reconnect them, publish until all peers receive a message.
 
-    ``plain`` is the part of the peers that runs ``plain_config`` instead.
+    ``plain`` is the share of peers that run ``plain_config`` instead.
     """
     sim = GossipSim(0, seed, config)
     sim.dial_timeout_s = DIAL_TIMEOUT_S
@@ -149,7 +151,7 @@ def partition(
     sim.bootstrap()
     tracker = Tracker(sim)
     everybody = set(range(count))
-    for _ in range(30):  # a minute of ordinary life
+    for _ in range(30):  # a minute of normal operation
         tracker.publish(sim.rng.randrange(count))
         sim.run(2.0)
     halves = list(range(count))
@@ -185,7 +187,7 @@ def partition(
 
 @dataclass(frozen=True, slots=True)
 class Churn:
-    """Delivery to those who were there from ten seconds before a message to five seconds after it."""
+    """Delivery to peers present from ten seconds before a message to five seconds after it."""
 
     worst: float
     mean: float
@@ -196,7 +198,7 @@ class Churn:
 def churn(
     count: int, per_minute: float, minutes: float, seed: int, config: GossipConfig | None = None
 ) -> Churn:
-    """Crash and add peers at a steady rate; deaths are noticed by QUIC's idle timeout only."""
+    """Crash and add peers at a steady rate; only QUIC's idle timeout reveals the deaths."""
     sim = GossipSim(count, seed, config)
     sim.dial_timeout_s = DIAL_TIMEOUT_S
     sim.bootstrap()
@@ -245,25 +247,25 @@ FLOOD_EVERY_S = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Flood:
-    """What a flood of joining strangers left of one peer's neighborhood."""
+    """The effect of a flood of joining peers on one peer's neighbors."""
 
-    worst_honest: int  # honest neighbors in the worst moment
+    worst_honest: int  # smallest number of honest neighbors at any time
     mean_honest: float
-    safe: float  # part of the time with two honest neighbors or more
-    delivery: float  # of honest messages to the peer under attack
+    safe: float  # share of the time with at least two honest neighbors
+    delivery: float  # of honest messages to the attacked peer
 
 
 def join_flood(
     count: int, strangers: int, seconds: float, seed: int, config: GossipConfig | None = None
 ) -> Flood:
-    """Let ``strangers`` that forward nothing join one honest peer, twenty a second, each again and again."""
+    """Let ``strangers`` that forward nothing join one honest peer, twenty a second, each repeatedly."""
     sim = GossipSim(count + strangers, seed, config)
     honest = set(range(count))
     for number in honest:
         sim.join(number, [0] if number else [])
     sim.run(10.0)
     for node in sim.nodes[count:]:
-        node.is_alive = False  # it hears nothing; what it says is made up here
+        node.is_alive = False  # it receives nothing; its messages are generated here
     tracker = Tracker(sim)
     target = sim.nodes[sim.rng.randrange(1, count)]
     end = sim.kernel.now + seconds

@@ -1,8 +1,8 @@
-"""Many production ``GossipCore`` on simulated links: upstream's scenarios and statistics, and harder ones.
+"""Many production ``GossipCore`` on simulated links: iroh-gossip's scenarios and statistics, and harder ones.
 
-Connections are as in upstream's simulator (src/proto/sim.rs): a message implies one, closing tells
-the other side one latency later, after everything sent before. A side that has been told nothing goes on
-using it; a side that reconnected meanwhile is not told.
+Connections work as in iroh-gossip's simulator (src/proto/sim.rs): a message opens one, and closing informs
+the other side one latency later, after all earlier messages. Until then that side goes on using the
+connection; if it has reconnected meanwhile, it is not informed.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ AFTER_LAST_MESSAGE_S = 1e-6  # sim.rs, kill_connection
 
 @dataclass(frozen=True, slots=True)
 class RoundStats:
-    """One round, in upstream's terms: RMR relative message redundancy, LDH last delivery hop."""
+    """One round with iroh-gossip's figures: RMR relative message redundancy, LDH last delivery hop."""
 
     rmr: float
     ldh: int
@@ -50,7 +50,7 @@ class RoundStats:
 
 @dataclass(slots=True)
 class SimNode:
-    """One peer: its core and what the network knows of it."""
+    """One peer: its core and its state in the network."""
 
     number: int
     id: EndpointId
@@ -72,7 +72,7 @@ class GossipSim:
         *,
         are_sidecars: bool = False,
     ) -> None:
-        """Sidecars take copies of each other; by default nobody knows who is one."""
+        """With ``are_sidecars`` peers know each other as sidecars and exchange additional copies."""
         self.rng = Random(seed)
         self.kernel = Kernel()
         self.links = Links(links or LinkConfig(), Random(self.rng.getrandbits(64)))
@@ -82,16 +82,17 @@ class GossipSim:
         self._number: dict[EndpointId, int] = {}
         self._message_ids: dict[bytes, MessageId] = {}
         self.on_delivered: Callable[[SimNode, Delivered], None] = lambda _node, _effect: None
-        self.dial_timeout_s: float | None = None  # dials that fail are reported after this; upstream: never
+        # Failed dials are reported after this time; None: never, as in iroh-gossip's simulator.
+        self.dial_timeout_s: float | None = None
         self.payloads = 0  # Gossip messages received
         self.controls = 0  # all other messages received
         for _ in range(count):
             self.add_node()
 
-    # --- building ----------------------------------------------------------------------------------------
+    # --- construction ---------------------------------------------------------------------------------------
 
     def add_node(self, config: GossipConfig | None = None) -> SimNode:
-        """Add a peer that is in no topic yet."""
+        """Add a peer that has joined no topic yet."""
         number = len(self.nodes)
         core = GossipCore(
             peer_id(number),
@@ -110,12 +111,12 @@ class GossipSim:
         self.handle(self.nodes[number], JoinTopic(TOPIC, tuple(peer_id(i) for i in bootstrap)))
 
     def bootstrap(self) -> None:
-        """Let everybody join peer 0 at once, then wait as long as upstream does."""
+        """Let all peers join peer 0 at once, then wait as long as iroh-gossip's simulator does."""
         for node in self.nodes:
             self.join(node.number, [0] if node.number else [])
         self.run(BOOTSTRAP_TRIPS * self.links.config.latency_s[1])
 
-    # --- acting ------------------------------------------------------------------------------------------
+    # --- actions --------------------------------------------------------------------------------------------
 
     def run(self, seconds: float) -> None:
         """Let time pass."""
@@ -132,7 +133,7 @@ class GossipSim:
         return content_id
 
     def crash(self, numbers: Iterable[int], notice_s: Callable[[], float] | None = None) -> None:
-        """Stop peers without a word; the others notice after ``notice_s``, by default one latency."""
+        """Stop peers without a close; the others notice after ``notice_s``, by default one latency."""
         numbers = list(numbers)
         for number in numbers:
             self.nodes[number].is_alive = False
@@ -142,27 +143,27 @@ class GossipSim:
                 self.kernel.schedule(self.kernel.now + delay, self._notice, self.nodes[other], number)
 
     def cut(self, *parts: list[int], notice_s: Callable[[], float]) -> None:
-        """Partition the network; connections across the cut die after ``notice_s`` if it lasts that long."""
+        """Partition the network; connections across the cut end after ``notice_s`` if it lasts that long."""
         self.links.partition(*parts)
         for node in self.alive():
             for other in node.connections:
                 if not self.links.connected(node.number, other):
                     self.kernel.schedule(self.kernel.now + notice_s(), self._time_out, node, other)
 
-    # --- looking -----------------------------------------------------------------------------------------
+    # --- observation ----------------------------------------------------------------------------------------
 
     def number(self, peer: EndpointId) -> int:
         """Return the number of a peer."""
         return self._number[peer]
 
     def view(self, number: int) -> TopicView:
-        """Return what a peer knows of the topic."""
+        """Return a peer's state in the topic."""
         view = self.nodes[number].core.view(TOPIC)
         assert view is not None
         return view
 
     def active_histogram(self) -> dict[int, int]:
-        """Return how many peers have how many neighbors."""
+        """Return the number of peers by their number of neighbors."""
         return dict(sorted(Counter(len(self.view(n.number).neighbors) for n in self.alive()).items()))
 
     def mean_active(self) -> float:
@@ -170,7 +171,7 @@ class GossipSim:
         return mean(len(self.view(node.number).neighbors) for node in self.alive())
 
     def largest_component(self) -> int:
-        """Return the size of the largest part connected by neighborship."""
+        """Return the size of the largest component connected by neighbor links."""
         links = {n.number: [self._number[p] for p in self.view(n.number).neighbors] for n in self.alive()}
         for number, others in list(links.items()):
             for other in others:
@@ -188,7 +189,7 @@ class GossipSim:
         return best
 
     def check_invariants(self) -> None:
-        """Assert what must hold once nothing is under way."""
+        """Assert the invariants that hold when no message is in transit."""
         neighbors = {n.id: self.view(n.number).neighbors for n in self.alive()}
         membership = self.config.membership
         for node in self.alive():
@@ -202,10 +203,10 @@ class GossipSim:
             for other in view.neighbors:
                 assert node.id in neighbors.get(other, ()), f"{node.number} counts on {other}, not mutual"
 
-    # --- upstream's rounds -------------------------------------------------------------------------------
+    # --- iroh-gossip's rounds -------------------------------------------------------------------------------
 
     def round(self, messages: list[tuple[int, bytes]]) -> RoundStats:
-        """Publish all ``messages`` at once; run until everybody has them, or for five seconds."""
+        """Publish all ``messages`` at once; run until all peers have them, or for five seconds."""
         self.payloads = 0
         start = self.kernel.now
         expected = len(messages) * (len(self.alive()) - 1)
@@ -231,10 +232,10 @@ class GossipSim:
             duration_s=self.kernel.now - start,
         )
 
-    # --- the network -------------------------------------------------------------------------------------
+    # --- the network ----------------------------------------------------------------------------------------
 
     def handle(self, node: SimNode, event: GossipInput) -> None:
-        """Give a core an event and do what it asks for."""
+        """Pass an event to a core and apply its effects."""
         self._perform(node, node.core.handle(event, self.kernel.now))
 
     def _perform(self, node: SimNode, effects: list[GossipEffect]) -> None:
@@ -287,7 +288,7 @@ class GossipSim:
                 self.kernel.schedule(when + AFTER_LAST_MESSAGE_S, self._notice, self.nodes[to], node.number)
 
     def _notice(self, node: SimNode, other: int) -> None:
-        """``other`` closed or died: tell ``node``, unless they have reconnected."""
+        """Report to ``node`` that ``other`` closed the connection or died, unless they have reconnected."""
         is_gone = not self.nodes[other].is_alive or node.number not in self.nodes[other].connections
         if node.is_alive and other in node.connections and is_gone:
             del node.connections[other]
@@ -326,7 +327,7 @@ def run_scenario(
     rounds: int = 30,
     links: LinkConfig | None = None,
 ) -> tuple[GossipSim, Figures]:
-    """Run one of upstream's scenarios: ``single``, ``multi`` or ``all``."""
+    """Run one of iroh-gossip's scenarios: ``single``, ``multi`` or ``all``."""
     sim = GossipSim(count, seed, config, links)
     sim.bootstrap()
     active = sim.active_histogram()

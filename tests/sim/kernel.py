@@ -1,6 +1,6 @@
-"""Virtual time and simulated links. Knows nothing of what runs on them.
+"""Virtual time and simulated links, independent of the simulated protocol.
 
-Everything follows from one seed: equal times fire in the order in which they were scheduled.
+Everything follows from one seed: events at equal times run in the order in which they were scheduled.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ class Kernel:
         self._heap: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
 
     def schedule(self, when: float, action: Callable[..., None], *args: Any) -> None:
-        """Run ``action(*args)`` at ``when``, or at once if that is past."""
+        """Run ``action(*args)`` at ``when``, or at once if that time has passed."""
         self._serial += 1
         heapq.heappush(self._heap, (max(self.now, when), self._serial, action, args))
 
     def run_until(self, end: float, go_on: Callable[[], bool] | None = None) -> None:
-        """Run what is due by ``end``; stop early, at that time, once ``go_on`` is false."""
+        """Run what is due by ``end``; stop early, at that time, when ``go_on`` returns false."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             if go_on is not None and not go_on():
@@ -45,28 +45,28 @@ class Kernel:
             self.now = end
 
     def next_at(self) -> float:
-        """Return when the next action is due."""
+        """Return the time of the next action."""
         return self._heap[0][0] if self._heap else inf
 
 
 @dataclass(frozen=True, slots=True)
 class LinkConfig:
-    """How links behave. Latency is drawn once per pair, as upstream's simulator does."""
+    """Behaviour of links. Latency is drawn once per pair, as in iroh-gossip's simulator."""
 
     latency_s: tuple[float, float] = (0.010, 0.050)
-    jitter_s: float = 0.0  # on top, per message; order per direction is kept, as a stream does
-    loss: float = 0.0  # of whole messages: what a stream loses when it is reset
+    jitter_s: float = 0.0  # added per message; the order per direction is kept, as in a stream
+    loss: float = 0.0  # of whole messages, as when a stream is reset
 
 
 class Links:
-    """Who reaches whom, and when. Ends are numbered from 0."""
+    """Reachability and arrival times between ends, which are numbered from 0."""
 
     def __init__(self, config: LinkConfig, rng: Random) -> None:
         self.config = config
         self._rng = rng
         self._latencies: dict[tuple[int, int], float] = {}
         self._last: dict[tuple[int, int], float] = {}  # direction -> last arrival
-        self._side: dict[int, int] = {}  # end -> part of the network it is in, while there are parts
+        self._side: dict[int, int] = {}  # end -> its part of the network during a partition
 
     def latency(self, a: int, b: int) -> float:
         """Return the one-way latency between two ends."""
@@ -77,7 +77,7 @@ class Links:
         return latency
 
     def arrival(self, a: int, b: int, now: float) -> float | None:
-        """Return when what ``a`` sends now reaches ``b``; None when it does not."""
+        """Return when a message that ``a`` sends now reaches ``b``; None when it is lost."""
         if self._side and self._side.get(a) != self._side.get(b):
             return None
         config = self.config
@@ -90,22 +90,22 @@ class Links:
         return when
 
     def partition(self, *parts: list[int]) -> None:
-        """Cut the network into ``parts``; ends in no part are together in another one."""
+        """Split the network into ``parts``; ends that are in no part form another one."""
         self._side = {end: i for i, part in enumerate(parts, start=1) for end in part}
 
     def heal(self) -> None:
-        """Undo the partition."""
+        """End the partition."""
         self._side = {}
 
     def connected(self, a: int, b: int) -> bool:
-        """Say whether ``a`` and ``b`` are in one part."""
+        """Say whether ``a`` and ``b`` are in the same part."""
         return not self._side or self._side.get(a) == self._side.get(b)
 
 
 def in_a_copy(work: Callable[[], T]) -> T:
-    """Return what ``work`` returns; whatever it changes stays as it was. POSIX only.
+    """Run ``work`` in a fork and return its result; its changes do not affect this process. POSIX only.
 
-    A swarm that took minutes to settle meets several fates this way.
+    This allows several experiments with one swarm that took minutes to settle.
     """
     reader, writer = os.pipe()
     child = os.fork()

@@ -1,8 +1,8 @@
-"""Delivery times over a lossy path beside stock Reno and Cubic: `make loss`. Deterministic but for key
-material.
+"""`make loss`: delivery times over a lossy path, compared with Reno and Cubic.
 
-One stream, messages of 512 bytes over 20 Mbit/s, 50 ms and a queue of 100 ms, under a virtual clock; the
-endpoints are the production ones. Then what flows that compete for the same queue get of it.
+Deterministic except for key material. One stream, messages of 512 bytes over 20 Mbit/s, 50 ms and a queue of
+100 ms, on a virtual clock with the production endpoints. Then the shares of competing flows in the same
+queue.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Nodes on the virtual clock: everything above the QUIC endpoint is the production code."""
+"""Nodes on the virtual clock: all layers above the QUIC endpoint are production code."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from random import Random
 
 import anyio
 
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.node.events import NodeEvent, TopicMessage, TopicState
 from kukuri_sidecar.node.peers.address_book import AddressBook
-from kukuri_sidecar.node.peers.service import Peers
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
 from kukuri_sidecar.node.topics.info import TopicInfo
-from kukuri_sidecar.node.topics.service import JoinRequest, Topics
+from kukuri_sidecar.node.topics.topics import JoinRequest, Topics
 from kukuri_sidecar.proto.gossip.config import GossipConfig
 from kukuri_sidecar.proto.gossip.events import Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
@@ -33,25 +33,25 @@ TOPIC = TopicId(b"t" * 32)
 
 @dataclass(eq=False)
 class Node:
-    """One simulated node with everything above the QUIC endpoint."""
+    """One simulated node with all layers above the QUIC endpoint."""
 
     net: SimNet
     secret: SecretKey
     rng: Random
     config: Config = field(default_factory=Config)
     events: list[NodeEvent] = field(default_factory=list)
-    log: list[tuple[float, NodeEvent]] = field(default_factory=list)  # the same with their times
-    clock_skew_ms: int = 0  # how far the wall clock is ahead
+    log: list[tuple[float, NodeEvent]] = field(default_factory=list)  # the same events with their times
+    clock_skew_ms: int = 0  # offset of the node's wall clock
 
     def __post_init__(self) -> None:
         self.id = self.secret.endpoint_id
-        self.agenda = Agenda()
-        self.peers = Peers(
+        self.timer_queue = TimerQueue()
+        self.peers = PeerPool(
             own_id=self.id,
             alpn="/iroh-gossip/1",
             config=self.config,
             book=AddressBook(),
-            agenda=self.agenda,
+            timer_queue=self.timer_queue,
             emit=self._emit,
             rng=self.rng,
             wall_ms=self.wall_ms,
@@ -62,7 +62,7 @@ class Node:
             core_config=GossipConfig(),
             config=self.config,
             peers=self.peers,
-            agenda=self.agenda,
+            timer_queue=self.timer_queue,
             emit=self._emit,
             rng=self.rng,
             wall_ms=self.wall_ms,
@@ -72,7 +72,7 @@ class Node:
         )
         swarm = self.topics.swarm
         self.peers.wire(self.endpoint, swarm.user_for, swarm.unreachable, self.topics.topics_of)
-        self.peers.on_opinion = lambda: swarm.respect(self.peers.reputation)
+        self.peers.on_opinion = lambda: swarm.apply_reputation(self.peers.reputation)
 
     def _emit(self, event: NodeEvent) -> None:
         self.events.append(event)
@@ -104,7 +104,7 @@ class Node:
         return published.state
 
     def say(self, peer: Node, *messages: GossipMessage) -> None:
-        """Send messages past the core to a connected peer, as only a program of its own would."""
+        """Send messages directly to a connected peer, bypassing the core, as a modified program could."""
         now = anyio.current_time()
         for message in messages:
             self.topics.swarm._perform(Send((peer.id,), TOPIC, message), now)
@@ -132,14 +132,14 @@ class Node:
 
 
 class World:
-    """Makes nodes that run until the test ends."""
+    """Creates nodes that run until the test ends."""
 
     def __init__(self, net: SimNet, tasks: anyio.abc.TaskGroup, rng: Random) -> None:
         self.net, self._tasks, self._rng = net, tasks, rng
         self._count = 0
 
     def chain(self, *nodes: Node) -> None:
-        """Let each of the nodes reach those beside it and no other."""
+        """Let each node reach only the nodes next to it."""
         for i, a in enumerate(nodes):
             self.net.apart |= {frozenset((a.id, b.id)) for b in nodes[i + 2 :]}
 
@@ -147,7 +147,7 @@ class World:
         self._count += 1
         secret = SecretKey(self._count.to_bytes(32, "big"))
         node = Node(self.net, secret, Random(self._rng.random()), resolve({"host": config}).config)
-        await self._tasks.start(node.agenda.run)
+        await self._tasks.start(node.timer_queue.run)
         await self._tasks.start(node.peers.run)
         node.topics.set_own_data(encode_peer_data(None, [node.endpoint.address]))
         return node
@@ -155,7 +155,7 @@ class World:
 
 @asynccontextmanager
 async def simulated_world(rng: Random) -> AsyncIterator[World]:
-    """Run a network and the nodes that a test makes in it."""
+    """Run a network and the nodes that a test creates in it."""
     async with SimNet().running() as net, anyio.create_task_group() as tasks:
         yield World(net, tasks, rng)
         tasks.cancel_scope.cancel()

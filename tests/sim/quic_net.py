@@ -1,7 +1,7 @@
 """A network of `net.quic` stand-ins on the virtual clock, for tests of the services above it.
 
-Connections are objects: streams in order, fixed latency, acknowledgements, closes, partitions, deaths.
-Everything above (pool, swarm, topics, gossip core) is the production code.
+Simulated connections have ordered streams, a fixed latency, acknowledgements, closes, partitions and deaths.
+All layers above (pool, swarm, topics, gossip core) are production code.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ RETRANSMIT_S = 0.25
 
 
 class SimConnection:
-    """One side of a connection; speaks the interface of `net.quic.Connection`."""
+    """One side of a connection, with the interface of `net.quic.Connection`."""
 
     def __init__(self, net: SimNet, owner: SimEndpoint, other: SimEndpoint, *, inbound: bool) -> None:
         self.net, self.owner, self.other, self.inbound = net, owner, other, inbound
@@ -39,7 +39,7 @@ class SimConnection:
         self.path = "direct"
         self.heard_at = inf
         self.is_closed = False
-        self.reads = True  # False: what we send is never acknowledged, as if the peer's window were full
+        self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
         self.answer_delay_s = 0.0
         self.twin: SimConnection
         self.user: ConnectionUser
@@ -56,10 +56,10 @@ class SimConnection:
         self._is_hasty = True
 
     def try_addresses(self, addresses: Sequence[SocketAddr], *, is_mutual: bool = False) -> None:
-        """Connections stay where they are here."""
+        """Do nothing: simulated connections never migrate."""
 
     def send_note(self, data: bytes) -> None:
-        """Nobody reads notes here, as if every peer were a plain iroh node."""
+        """Do nothing: the peer ignores notes, as a plain iroh node does."""
 
     def open_uni(self) -> int:
         return next(self._streams)
@@ -108,7 +108,7 @@ class SimConnection:
         if not self.is_closed:
             self.is_closed = True
             self.owner.live.pop(self, None)
-            # At the end of the loop pass, as the real one does: never from inside `close`.
+            # Runs at the end of the event loop pass, as in the real endpoint, and never inside `close`.
             self.net.soon(lambda: self.user.closed(self, lost))
 
 
@@ -116,7 +116,7 @@ Accept = Callable[[SimConnection], ConnectionUser | None]
 
 
 class SimEndpoint:
-    """Speaks what `node.peers` needs of `net.quic.QuicEndpoint`."""
+    """The part of `net.quic.QuicEndpoint` that `node.peers` uses."""
 
     def __init__(
         self,
@@ -130,22 +130,22 @@ class SimEndpoint:
         self.bound = (self.address,)
         self.is_up = True
         self.sent = self.received = 0  # bytes
-        self.bytes_per_s = inf  # of the line; what it cannot take at once waits in front of it
+        self.bytes_per_s = inf  # capacity of the link; data beyond it waits in a queue
         self._busy_until = 0.0
         self.live: dict[SimConnection, None] = {}
         self.dials: list[tuple[EndpointId, float]] = []
-        self.relays: dict[str, SocketAddr] = {}  # what stands for the only peer behind each
+        self.relays: dict[str, SocketAddr] = {}  # the address that stands for the only peer behind each relay
         self._dialling: dict[EndpointId, list[SocketAddr]] = {}
         self._added = anyio.Event()
 
     def add_addresses(self, endpoint_id: EndpointId, addresses: Sequence[SocketAddr]) -> bool:
         self._dialling.get(endpoint_id, []).extend(addresses)
-        self._added.set()  # they get the first flight at once
+        self._added.set()  # new addresses get the first flight at once
         self._added = anyio.Event()
         return endpoint_id in self._dialling
 
     def sending_s(self, size: int) -> float:
-        """Put ``size`` bytes on the line; return how long it takes until the last is out."""
+        """Queue ``size`` bytes on the link; return the seconds until the last one is sent."""
         now = anyio.current_time()
         self._busy_until = max(now, self._busy_until) + size / self.bytes_per_s
         return self._busy_until - now
@@ -154,7 +154,7 @@ class SimEndpoint:
         return self.sent, self.received
 
     def ping_all(self) -> None:
-        """Addresses never change here."""
+        """Do nothing: addresses never change here."""
 
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
         return self.relays.get(url)
@@ -204,13 +204,13 @@ class SimEndpoint:
 
 
 class SimNet:
-    """Who can reach whom, and when it arrives."""
+    """Reachability and arrival times between endpoints."""
 
     def __init__(self) -> None:
         self.at: dict[SocketAddr, SimEndpoint] = {}
-        self.sides: dict[EndpointId, int] = {}  # partition; endpoints on different sides are cut off
-        self.apart: set[frozenset[EndpointId]] = set()  # pairs that never reach one another
-        self.loss = 0.0  # of datagrams; streams stay whole, so what they carry comes later
+        self.sides: dict[EndpointId, int] = {}  # endpoints on different sides of a partition are cut off
+        self.apart: set[frozenset[EndpointId]] = set()  # pairs that can never reach each other
+        self.loss = 0.0  # of datagrams; streams are repaired, so their data arrives later
         self.rng = Random(0)
         self._arrivals: dict[SimConnection, float] = {}
         self._tasks: TaskGroup
@@ -227,7 +227,7 @@ class SimNet:
         return a.is_up and b.is_up and same_side and not is_apart
 
     def later(self, connection: SimConnection, action: Callable[[], None], after_s: float = 0.0) -> None:
-        """Run one latency after ``after_s``, in order; lost when the way is cut by then."""
+        """Run the action one latency after ``after_s``, in order; drop it if the path is cut by then."""
 
         def deliver() -> None:
             if self.is_open(connection.owner, connection.other):
@@ -244,12 +244,12 @@ class SimNet:
         self._at(-inf, action)
 
     def kill(self, endpoint: SimEndpoint) -> None:
-        """Power off: nobody is told; the others notice after the idle time."""
+        """Power off without a close; the others notice after the idle timeout."""
         endpoint.is_up = False
         self._cut(lambda a, b: endpoint in (a, b))
 
     def partition(self, *sides: Sequence[SimEndpoint]) -> None:
-        """Cut the net; connections across die silently, each end notices after the idle time."""
+        """Split the network; connections across the cut end silently at each side after the idle timeout."""
         self.sides = {e.endpoint_id: number for number, side in enumerate(sides) for e in side}
         self._cut(lambda a, b: not self.is_open(a, b))
 

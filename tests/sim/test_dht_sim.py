@@ -1,6 +1,6 @@
-"""Production DHT nodes by the thousand, held against the targets of mainline-dht.md section 5.
+"""Thousands of production DHT nodes, compared with our targets.
 
-Virtual time and a fixed seed: the figures are the same on every machine.
+Virtual time and a fixed seed give the same figures on every machine.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def test_ten_thousand_nodes_on_messages() -> None:
 
 @pytest.mark.timeout(120)
 def test_a_thousand_nodes_on_datagrams() -> None:
-    """The codecs in the loop: the same figures."""
+    """Includes the codecs; the figures must be the same."""
     sim, _ = settled(1_000, SEED, is_byte_level=True)
     items, puts = publish(sim, 40)
     assert puts.accuracy >= 0.98
@@ -69,7 +69,7 @@ def joined(nodes: int, *, loss: float = 0.0) -> DhtSim:
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_nodes_that_join_one_by_one_find_each_other(loss: float) -> None:
-    """No table is made by hand here: every node knows three others and does the rest itself."""
+    """No routing table is prefilled: every node starts with three others."""
     sim = joined(100, loss=loss)
     items, puts = publish(sim, 20)
     assert puts.accuracy >= 0.95
@@ -89,7 +89,7 @@ def test_a_thousand_nodes_join_one_by_one() -> None:
 
 @pytest.mark.timeout(60)
 def test_values_too_large_for_strangers_cost_one_round_trip_more() -> None:
-    """Serving nodes want a sign of life of strangers before they send more than three times the question."""
+    """Serving nodes ping an unverified address before they send it more than three times the query's size."""
     sim, _ = settled(500, SEED)
     items, _ = publish(sim, 20, value_bytes=900)
     figures = look_up(sim, items, 0.2)
@@ -113,18 +113,21 @@ def test_peers_are_found_by_infohash_alone() -> None:
     assert found == {node.addr for node in announcers}
 
 
-# --- enemies -----------------------------------------------------------------------------------------------
+# --- attackers ----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.timeout(120)
 def test_two_hundred_sybils_around_the_key_hide_nothing() -> None:
-    """Ids within 2^-30 of the target on five /24 networks; they answer, and swallow what they get."""
+    """Ids within 2^-30 of the target in five /24 networks.
+
+    They answer, but discard what they should store.
+    """
     sim, _ = settled(2_000, SEED)
     items, _ = publish(sim, 10)
     for item in items:
         surround(sim, item.target, 200)
     assert look_up(sim, items * 3, 0.2).found >= 0.99
-    for _ in range(5):  # and now the liars are there before the item is
+    for _ in range(5):  # now the Sybils are present before the item
         item = sign_item(SecretKey(sim.rng.randbytes(32)), Encoded(encode(b"late")), 1)
         surround(sim, item.target, 200)
         put = sim.do(sim.rng.choice(sim.alive), PutMutable(sim.next_id(), item))
@@ -134,7 +137,7 @@ def test_two_hundred_sybils_around_the_key_hide_nothing() -> None:
         assert found.first_s is not None
 
 
-# --- time --------------------------------------------------------------------------------------------------
+# --- time ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.timeout(120)

@@ -1,4 +1,4 @@
-"""A neighbor that promises what does not exist must not cost memory or honest messages (trust.md M5)."""
+"""A neighbor that announces messages which do not exist must not cost memory or honest messages."""
 
 from __future__ import annotations
 

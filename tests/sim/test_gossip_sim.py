@@ -1,6 +1,6 @@
-"""Swarms of the production core on simulated links: upstream's gates, our targets, global invariants.
+"""Swarms of the production core on simulated links: iroh-gossip's limits, our targets, global invariants.
 
-A failure prints its seed; a fix adds it to the list it came from.
+A failure prints its seed; a fix adds it to the list of seeds.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from sim.gossip_scenarios import churn, first_neighbors_die, join_flood, kill, p
 from sim.gossip_sim import UPSTREAM_SEEDS, Figures, GossipSim, SimNode, run_scenario
 from sim.kernel import Kernel, LinkConfig
 
-pytestmark = pytest.mark.timeout(120)  # seconds of computing, on a machine that may have other work
+pytestmark = pytest.mark.timeout(120)  # seconds of CPU time, on a machine that may be busy
 
 # iroh-gossip tests/sim.rs: single, multi, burst
 GATES = {"single": (15.0, 0.2), "multi": (18.0, 1.0), "all": (30.0, 3.0)}
@@ -25,7 +25,7 @@ GATES = {"single": (15.0, 0.2), "multi": (18.0, 1.0), "all": (30.0, 3.0)}
 def rounds_of(scenario: str, count: int, seed: int) -> int:
     if scenario != "all" or count == 20:
         return 30
-    return 5 if seed == 0 else 2  # upstream's test runs 5 with seed 0; a round is 25,000 messages
+    return 5 if seed == 0 else 2  # iroh-gossip's test runs 5 with seed 0; a round has 25,000 messages
 
 
 @pytest.mark.parametrize("seed", UPSTREAM_SEEDS)
@@ -53,7 +53,7 @@ def test_upstreams_hard_gates(scenario: str, count: int, seed: int) -> None:
 def test_with_upstreams_policy_we_behave_as_upstream(
     scenario: str, count: int, rmr: float, ldh: float, duration_s: float
 ) -> None:
-    """Figures of the real Rust code, gossip-wire section 4; the mean of four seeds scatters by about 20 %."""
+    """The figures were measured with the real Rust code; the mean of four seeds varies by about 20 %."""
     rounds = 10 if scenario == "all" else 30
     runs = [run_scenario(scenario, count, seed, UPSTREAM, rounds)[1] for seed in UPSTREAM_SEEDS]
     assert mean(f.rmr for f in runs) == pytest.approx(rmr, rel=0.25)
@@ -63,9 +63,10 @@ def test_with_upstreams_policy_we_behave_as_upstream(
 
 
 def test_a_thousand_nodes() -> None:
-    """Our targets: RMR <= 0.12 where upstream has 0.48, and 4.9 neighbors where upstream's nodes have 4.2.
+    """Targets: RMR <= 0.12 (iroh-gossip: 0.48) and 4.9 neighbors (iroh-gossip: 4.2).
 
-    Neighbors are counted when upstream's simulator counts them, a second after all have joined at once.
+    Neighbors are counted at the same time as in iroh-gossip's simulator, a second after all have joined at
+    once.
     """
     sim, figures = run_scenario("multi", 1_000, seed=0)
     assert figures.missed == figures.isolated == 0
@@ -99,7 +100,7 @@ def test_jitter_does_no_harm(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_lost_messages_are_repaired(seed: int) -> None:
-    """2 % of all messages vanish, as when streams are reset: the lazy links bring what the tree lost."""
+    """2 % of all messages are lost, as when streams are reset; lazy links repair the losses."""
     sim = GossipSim(50, seed)
     sim.bootstrap()
     sim.links.config = replace(sim.links.config, loss=0.02)
@@ -109,7 +110,7 @@ def test_lost_messages_are_repaired(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_sidecars_hear_everything_by_the_shortest_way(seed: int) -> None:
-    """Many speak, ten messages a second: the slowest way takes as long as half of all others' tree does."""
+    """Ten messages a second from many publishers: additional copies halve the largest delay."""
 
     def slowest_s(*, are_sidecars: bool) -> float:
         sim = GossipSim(50, seed, links=LinkConfig(latency_s=(0.0075, 0.0075)), are_sidecars=are_sidecars)
@@ -121,7 +122,7 @@ def test_sidecars_hear_everything_by_the_shortest_way(seed: int) -> None:
             sim.run(0.1)
         assert not any(one.missed for one in stats)
         sim.check_invariants()
-        # What is too large for copies finds a tree, not a net.
+        # Messages too large for additional copies still use a spanning tree.
         assert sim.round([(7, bytes(2_000))]).rmr < 0.05
         return max(one.duration_s for one in stats)
 
@@ -144,7 +145,7 @@ def test_what_a_sidecar_says_next_takes_the_same_way_and_comes_once(seed: int) -
 
 
 class _Droppers(GossipSim):
-    """The first three nodes pass on what a tree grows from, so that others rely on them, and nothing more."""
+    """The first three nodes forward only the messages that start a tree, and drop all others."""
 
     def _send(self, node: SimNode, to: int, message: GossipMessage) -> None:
         is_onward = isinstance(message, Gossip) and bool(message.round)
@@ -185,7 +186,7 @@ def test_the_kernel_keeps_the_order_of_equal_times() -> None:
     [(300, 0.5, 0.0, 0.98), (1_000, 0.9, 4.0, 0.99), (1_000, 0.95, 30.0, 0.95)],
 )
 def test_a_mass_failure_is_survived(count: int, killed: float, at: float, target: float) -> None:
-    """Upstream at 1,000 nodes: 0.99 at 4 s after 90 %, 0.63 at 30 s after 95 % (gossip-wire section 4)."""
+    """iroh-gossip with 1,000 nodes: 0.99 at 4 s after 90 % died, 0.63 at 30 s after 95 %."""
     failure = kill(settled(count, seed=0, quiet_s=60.0), killed, times=(at,))
     assert failure.delivery[at] >= target
     assert failure.largest_part >= 0.95
@@ -201,25 +202,28 @@ def test_a_partition_of_half_an_hour_heals_within_five_seconds(seed: int) -> Non
 
 
 def test_upstreams_partition_stays() -> None:
-    """U12: the reason for the probe."""
+    """iroh-gossip alone does not heal a partition; this is the reason for our IHave probe."""
     assert partition(30, 1_800.0, seed=0, config=UPSTREAM, limit_s=120.0).healed_after_s is None
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_one_of_five_peers_with_a_probe_heals_the_swarm_for_all(seed: int) -> None:
-    """Six of thirty probe, each once in 20 seconds; within that time one of them meets the other half."""
+    """Six of thirty peers probe, each every 20 seconds.
+
+    Within that time one of them reaches the other half.
+    """
     healing = partition(30, 600.0, seed, plain=0.8, plain_config=UPSTREAM)
     assert healing.healed_after_s is not None
     assert healing.healed_after_s <= 20.0
 
 
 def test_whose_first_neighbors_die_is_found_again_among_plain_peers_too() -> None:
-    """Newcomers that wait a minute for their first shuffle, as upstream's, are alone in 14 of 300 swarms."""
+    """With the first shuffle after a minute, as in iroh-gossip, 14 of 300 swarms isolate a member."""
     assert [seed for seed in range(300) if first_neighbors_die(seed) < 1.0] == []
 
 
 def test_churn_of_ten_percent_a_minute_loses_nothing() -> None:
-    """Our goal is 1 % a minute; upstream loses messages at 10 %."""
+    """Our goal is 1 % a minute; iroh-gossip loses messages at 10 %."""
     result = churn(100, per_minute=0.1, minutes=5.0, seed=1)
     assert result.worst == 1.0
     assert result.mean_active >= 4.7
@@ -228,7 +232,7 @@ def test_churn_of_ten_percent_a_minute_loses_nothing() -> None:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_a_join_flood_does_not_eclipse_a_peer(seed: int) -> None:
-    """Trust E1: two honest neighbors at any second, 99 % delivery; upstream has no honest neighbor left."""
+    """Two honest neighbors at any second and 99 % delivery; iroh-gossip keeps no honest neighbor."""
     flood = join_flood(100, strangers=400, seconds=30.0, seed=seed)
     assert flood.safe == 1.0
     assert flood.delivery >= 0.99

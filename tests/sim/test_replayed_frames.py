@@ -1,4 +1,4 @@
-"""Ten thousand recorded frames come again, long after: what the production core makes of them (R1)."""
+"""Replay of ten thousand recorded frames, after various delays, against the production core."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from gossip_script import TOPIC, digest, message_id, of_type, peer_id
-from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Opened
+from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
 from kukuri_sidecar.proto.gossip.events import Delivered, JoinTopic, Received
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.gossip_messages import Gossip, Neighbor, Priority, decode, encode
@@ -15,12 +15,12 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 FRAMES = 10_000
 AUTHORS = 20
-EVERY_S = 0.0025  # each author says twenty things a second
+EVERY_S = 0.0025  # each author publishes twenty messages a second
 START_MS = 1_790_000_000_000
 
 
 class Listener:
-    """A core as the node has it, with the judge of envelopes in front of delivery."""
+    """A core as in the node, with the check of envelopes before delivery."""
 
     def __init__(self, mode: Mode) -> None:
         self.now = 0.0
@@ -35,10 +35,10 @@ class Listener:
         return START_MS + round(self.now * 1000)
 
     def _accept(self, topic_id: object, sender: object, content: bytes, now: float) -> bool:
-        return isinstance(self.envelopes.open(TOPIC, self.mode, content, now), Opened)
+        return isinstance(self.envelopes.open(TOPIC, self.mode, content, now), OpenedEnvelope)
 
     def hear(self, body: bytes, sender: int) -> int:
-        """Take a frame's body; return how many messages the host gets of it."""
+        """Process a frame's body; return how many messages the host gets."""
         effects = self.core.handle(Received(peer_id(sender), TOPIC, decode(body)), self.now)
         return len(of_type(effects, Delivered))
 
@@ -52,7 +52,7 @@ class Listener:
 @pytest.mark.parametrize("mode", [Mode.RAW, Mode.SIGNED])
 @pytest.mark.parametrize(("later_s", "is_remembered"), [(0, True), (60, True), (91, False), (3_600, False)])
 def test_ten_thousand_frames_come_again(mode: Mode, later_s: float, is_remembered: bool) -> None:
-    """Signed ones are never heard twice; of the others a core knows for 90 s, as Rust nodes do."""
+    """Signed messages are never delivered twice; ids of others are remembered for 90 s, as in Rust nodes."""
     listener = Listener(mode)
     authors = [Envelopes(SecretKey(bytes([1 + n]) * 32), Random(n), listener.wall_ms) for n in range(AUTHORS)]
     frames = []
@@ -64,7 +64,7 @@ def test_ten_thousand_frames_come_again(mode: Mode, later_s: float, is_remembere
         frames.append(encode(Gossip(message_id(content), content, 1)))
         assert listener.hear(frames[-1], 1) == 1
     again = 0
-    for number, frame in enumerate(frames):  # in the rhythm in which they were recorded
+    for number, frame in enumerate(frames):  # at the recorded intervals
         listener.wait_until(max(listener.now, later_s + number * EVERY_S))
         again += listener.hear(frame, 2)
     assert again == (0 if mode is Mode.SIGNED or is_remembered else FRAMES)

@@ -1,6 +1,6 @@
-"""Takes the pictures of the README from the real program, in a lab: `make screenshots` (root).
+"""`make screenshots`: creates the pictures of the README from the real program in a lab (root).
 
-Whatever a command prints with colours is drawn as it stands; nothing is made up.
+The coloured output of a command is drawn unchanged.
 """
 
 import json
@@ -25,7 +25,7 @@ HERE = Path(__file__).parent
 COLUMNS = 96
 TOPICS = ("holiday", "garden")
 WATCH_S = 30
-BLANK, CELL = "&#160;", 12.2  # as rich writes a space, and how wide a character is
+BLANK, CELL = "&#160;", 12.2  # rich's encoding of a space, and the width of a character
 
 
 async def main() -> None:
@@ -38,7 +38,7 @@ async def main() -> None:
 
 
 async def watch(there: World) -> None:
-    """Some friends who talk in two topics."""
+    """Run some peers that publish in two topics."""
     async with anyio.create_task_group() as tasks:
         for index in range(5):
             tasks.start_soon(friend, there, index)
@@ -61,7 +61,7 @@ async def speak(one: Sidecar, topic_id: str) -> None:
 
 
 async def picture(name: str, host: Host, there: World, *arguments: str) -> None:
-    """Run a command on a host and draw what it prints."""
+    """Run a command on a host and draw its output."""
     look = {"FORCE_COLOR": "1", "COLUMNS": str(COLUMNS), "TERM": "xterm-256color", "COLORTERM": "truecolor"}
     env = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar"), **look}
     with NamedTemporaryFile("w", suffix=".json") as config:
@@ -77,7 +77,7 @@ async def picture(name: str, host: Host, there: World, *arguments: str) -> None:
 
 
 def portable(svg: str) -> str:
-    """Make it look the same everywhere: some programs drop leading blanks, and none may load a font."""
+    """Make the SVG look the same everywhere: some programs drop leading spaces, and none may load a font."""
 
     def moved(text: re.Match[str]) -> str:
         before, x, between, width, after, blanks, words = text.groups()

@@ -1,4 +1,4 @@
-"""The commands for people as people run them: on a terminal, in a pipe, and told by their exit codes."""
+"""The commands for users: on a terminal, in a pipe, and by their exit codes."""
 
 import json
 import os
@@ -18,7 +18,7 @@ from typing import get_args
 
 import pytest
 
-from kukuri_sidecar.rpc import forms
+from kukuri_sidecar.rpc import common_types
 from kukuri_sidecar.terminal.doctor import TITLES
 from peers.sidecar import ROOT, command
 
@@ -44,7 +44,7 @@ def run(*arguments: str, said: str = "", **env: str) -> subprocess.CompletedProc
 
 
 def test_every_check_has_a_title() -> None:
-    assert {*TITLES} == {*get_args(forms.CheckId)}
+    assert {*TITLES} == {*get_args(common_types.CheckId)}
 
 
 class Terminal:
@@ -54,7 +54,7 @@ class Terminal:
         self.process, self._fd, self.seen = process, fd, ""
 
     def until(self, pattern: str) -> re.Match[str]:
-        """Read until something fitting was printed."""
+        """Read until the output matches."""
         deadline = time.monotonic() + PATIENCE_S
         while not (found := re.search(pattern, self.seen)):
             assert select.select([self._fd], [], [], max(0, deadline - time.monotonic()))[0], self.seen
@@ -65,7 +65,7 @@ class Terminal:
         os.write(self._fd, text.encode())
 
     def end(self) -> int:
-        """Read what is left; return the exit code."""
+        """Read the remaining output; return the exit code."""
         while select.select([self._fd], [], [], PATIENCE_S)[0]:
             try:
                 self.seen += os.read(self._fd, 65536).decode(errors="replace")
@@ -112,7 +112,7 @@ def test_doctor_on_a_terminal() -> None:
 
 
 def test_doctor_explains_a_sidecar_that_cannot_start(tmp_path: Path) -> None:
-    """Another process has the profile: that is the cause, and the rest is examined all the same."""
+    """Another process uses the profile: this is reported as the cause, and the other checks still run."""
     with subprocess.Popen([*command()], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=ENV) as owner:
         assert owner.stdin is not None
         assert owner.stdout is not None
@@ -145,7 +145,7 @@ def test_doctor_names_a_port_that_is_taken(tmp_path: Path) -> None:
 
 
 def test_a_conversation() -> None:
-    """One on a terminal, one in a pipe; the pipe ends when its line has arrived."""
+    """One side on a terminal, the other in a pipe; the pipe ends when its line has arrived."""
     with terminal("chat", "holiday", "--name", "ann") as ann:
         ticket = ann.until(r"--peer (endpoint\w+)\W")
         piped = run("chat", "holiday", "--name", "bob\x1b[2J", "--peer", ticket[1], said="hello\n")

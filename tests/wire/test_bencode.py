@@ -133,7 +133,7 @@ def test_limits(over: int, fits: bool) -> None:
     ],
 )
 def test_a_bomb_costs_no_time(bomb: bytes) -> None:
-    """At most 1 ms per KiB (trust.md M6); the best of three, for others use this machine too."""
+    """At most 1 ms per KiB; the best of three runs counts, because other processes use this machine."""
     took = []
     for _ in range(3):
         start = time.process_time()

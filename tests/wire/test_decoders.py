@@ -1,4 +1,4 @@
-"""Every decoder, whatever it is fed: a value or DecodeError, nothing else."""
+"""Every decoder, for any input, returns a value or raises DecodeError."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import decode, encode, stream_header
+from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.http_date import encode_http_date
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -31,7 +32,6 @@ from kukuri_sidecar.wire.pkarr import SignedPacket
 from kukuri_sidecar.wire.relay_frames import encode_datagram
 from kukuri_sidecar.wire.ticket import encode_ticket
 from kukuri_sidecar.wire.tracker_record import seal_record, sign_record
-from kukuri_sidecar.wire.whereabouts import Whereabouts, encode_whereabouts
 from vector_files import load
 
 EXAMPLES = settings(max_examples=60)
@@ -40,7 +40,7 @@ SECRET = SecretKey(bytes(32))
 bodies = ws.messages.map(encode)
 peer_data = st.builds(encode_peer_data, st.none() | ws.relay_urls, st.lists(ws.socket_addrs, max_size=4))
 whereabouts = st.lists(ws.socket_addrs, max_size=4).map(
-    lambda addrs: encode_whereabouts(Whereabouts(1, True, None, tuple(addrs)))
+    lambda addrs: encode_whereabouts(HolePunchMessage(1, True, None, tuple(addrs)))
 )
 envelopes = st.builds(
     lambda payload: seal(SECRET, TopicId(bytes(32)), payload, ts_ms=1, session=2, seq=3),
@@ -61,7 +61,7 @@ def sealed(plaintext: bytes) -> bytes:
 
 
 def answers(group: str) -> st.SearchStrategy[bytes]:
-    """What a router says."""
+    """Return a strategy for a router's responses."""
     texts = load("port_mapping")[group].values()
     return st.sampled_from(
         [bytes.fromhex(text) if group in ("pcp", "nat_pmp") else text.encode() for text in texts]
@@ -159,7 +159,7 @@ def test_what_is_read_can_be_written_and_read_again(body: bytes) -> None:
 
 
 def test_no_gossip_vector_is_left_out() -> None:
-    """The tests name these groups; a new group in the file must get a test."""
+    """The tests refer to these groups by name; a new group in the file must get a test."""
     assert {v["group"] for v in load("gossip")["vectors"]} == {
         *("message", "trailing", "malformed", "stream", "limit"),  # test_gossip_messages
         *("varint", "addr_info", "message_id"),  # test_postcard, test_peer_data, test_hashes

@@ -97,8 +97,8 @@ def test_a_dot_in_a_label_is_no_border() -> None:
         message(b"\x05a"),
         message(b"\x01a"),
         message(b"\xc0"),
-        message(b"\xc0\x0c" + TXT),  # at itself
-        message(b"\xc0\x0e" + TXT),  # forwards
+        message(b"\xc0\x0c" + TXT),  # points at itself
+        message(b"\xc0\x0e" + TXT),  # points forwards
         message(b"\x01a\xc0\x0c" + TXT),  # a loop over a label
         message(b"\x40" + bytes(64) + TXT),  # 64: neither label nor pointer
         message(b"\x01a\x00" + struct.pack(">HHIH", 16, 1, 30, 2) + b"\x02x"),
@@ -111,7 +111,7 @@ def test_what_is_refused(data: bytes) -> None:
 
 
 def chain(jumps: int) -> bytes:
-    """A message whose last name follows ``jumps`` pointers."""
+    """Return a message whose last name follows ``jumps`` pointers."""
     body, at = b"\x01a\x00" + TXT, 12
     for _ in range(jumps):
         at, body = 12 + len(body), body + b"\xc0" + bytes((at,)) + TXT
@@ -123,7 +123,7 @@ def test_limits(over: int, fits: bool) -> None:
     long_name = b"".join(bytes((size,)) + b"a" * size for size in (63, 63, 63, 61 + over)) + b"\x00"
     strings = struct.pack(">HHIH", 16, 1, 30, MAX_TXT_STRINGS + over) + bytes(MAX_TXT_STRINGS + over)
     padding = MAX_MESSAGE_BYTES + over - len(message(b"\x01a\x00" + TXT))
-    # 15 times a name of 255 bytes and a text of 2, then a name of 3 and a text that fills up.
+    # 15 records with a name of 255 bytes and a text of 2, then a name of 3 and a text that fills the rest.
     full_name = b"".join(bytes((size,)) + b"a" * size for size in (63, 63, 63, 61)) + b"\x00"
     rest = MAX_EXPANDED_BYTES - 15 * 257 - 3 + over
     last = b"\x01a\x00" + struct.pack(">HHIH", 16, 1, 30, rest) + bytes((rest - 1,)) + bytes(rest - 1)
@@ -160,7 +160,7 @@ def test_what_dns_cannot_carry_is_our_bug(records: list[TxtRecord]) -> None:
 
 
 def test_a_bomb_costs_as_much_as_its_bytes() -> None:
-    """The message that keeps dnspython busy for 305 ms: names of many labels, repeated by pointers."""
+    """This message takes dnspython 305 ms: names of many labels, repeated by pointers."""
     labels = b"\x01a" * 120 + b"\x00"
     bomb = message(labels + TXT + (b"\xc0\x0c" + TXT) * 63, 64)
 

@@ -38,7 +38,7 @@ def test_our_own_question_is_read() -> None:
 
 
 def test_the_question_comes_back_as_it_was_written() -> None:
-    """Resolvers mix upper and lower case and refuse an answer that does not (draft-vixie-dnsext-dns0x20)."""
+    """Resolvers mix upper and lower case and expect the same in the response (draft-vixie-dnsext-dns0x20)."""
     asked = dns.message.make_query("_IrOh.KEY.eXample", "TXT")
     records = [TxtRecord(NAME, 30, (b"addr=127.0.0.1:1",)), TxtRecord(NAME, 30, (b"relay=x", b"y"))]
     answer = encode_answer_to(decode_question(asked.to_wire()), records, zone=ZONE)
@@ -97,12 +97,13 @@ def test_an_answer_that_does_not_fit_is_truncated(limit: int, over: int, fits: b
     [
         b"",
         bytes(11),
-        struct.pack(">HHHHHH", 1, 0x8000, 1, 0, 0, 0) + b"\x01a\x00\x00\x10\x00\x01",  # an answer
+        struct.pack(">HHHHHH", 1, 0x8000, 1, 0, 0, 0) + b"\x01a\x00\x00\x10\x00\x01",  # a response
         struct.pack(">HHHHHH", 1, 0x2800, 1, 0, 0, 0) + b"\x01a\x00\x00\x10\x00\x01",  # an update
         struct.pack(">HHHHHH", 1, 0, 2, 0, 0, 0) + b"\x01a\x00\x00\x10\x00\x01" * 2,
         struct.pack(">HHHHHH", 1, 0, 1, 0, 0, 0) + b"\x01a\x00\x00\x10\x00\x03",  # class CHAOS
         struct.pack(">HHHHHH", 1, 0, 1, 0, 0, 0) + b"\x01a\x00\x00\x10\x00",
-        struct.pack(">HHHHHH", 1, 0, 1, 0, 0, 0) + b"\x01a\xc0\x04\x00\x10\x00\x01",  # into the header
+        # A pointer into the header.
+        struct.pack(">HHHHHH", 1, 0, 1, 0, 0, 0) + b"\x01a\xc0\x04\x00\x10\x00\x01",
         struct.pack(">HHHHHH", 1, 0, 1, 0, 0, 1) + b"\x01a\x00\x00\x10\x00\x01",
         bytes(MAX_MESSAGE_BYTES + 1),
     ],

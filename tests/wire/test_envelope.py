@@ -59,7 +59,7 @@ def test_plain_messages(inputs: Any, expected: Any) -> None:
 
 def test_overhead() -> None:
     assert len(SEALED) == OVERHEAD_BYTES + 2
-    assert max_content_bytes(DEFAULT_MAX_MESSAGE_BYTES) - OVERHEAD_BYTES == 3_942  # gossip-wire.md section 6
+    assert max_content_bytes(DEFAULT_MAX_MESSAGE_BYTES) - OVERHEAD_BYTES == 3_942  # the documented limit
 
 
 @pytest.mark.parametrize("bit", range(8))

@@ -81,7 +81,7 @@ def from_json(m: dict[str, Any]) -> GossipMessage:
 
 
 def assert_same(found: object, expected: object) -> None:
-    """Compare with types: messages are tuples, and an EndpointId equals the MessageId of the same bytes."""
+    """Compare including types: messages are tuples, and an EndpointId may equal a MessageId."""
     assert type(found) is type(expected)
     assert found == expected
     if isinstance(found, tuple):
@@ -136,7 +136,7 @@ def test_a_declared_size_is_not_believed(before: bytes, size: int) -> None:
 def test_streams(inputs: Any, expected: Any) -> None:
     topic, bodies = TopicId.from_hex(inputs["topic"]), [bytes.fromhex(body) for body in inputs["bodies"]]
     stream = bytes.fromhex(expected["stream"])
-    if inputs["alpn"] != ALPN:  # /iroh-gossip/0 has no header; the topic stands in every frame
+    if inputs["alpn"] != ALPN:  # /iroh-gossip/0 has no header; every frame contains the topic
         assert b"".join(frame(topic + body, LIMIT) for body in bodies) == stream
         return
     assert stream_header(topic) + b"".join(frame(body, LIMIT) for body in bodies) == stream
@@ -169,7 +169,7 @@ def test_limits(inputs: Any, expected: Any) -> None:
 
 @given(st.integers(64, 70_000))
 def test_max_content_is_exact(limit: int) -> None:
-    """Also where the length of the content takes one more byte."""
+    """Includes sizes at which the encoded length of the content grows by a byte."""
     size = max_content_bytes(limit)
     assert len(encode(Gossip(ID, bytes(size), 127))) < limit
     assert len(encode(Gossip(ID, bytes(size + 1), 0))) >= limit
@@ -197,7 +197,7 @@ def test_the_id_of_a_captured_message_is_its_hash() -> None:
             assert message.id == message_id(message.content)
 
 
-# --- frames --------------------------------------------------------------------------------------------
+# --- frames -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [0, LIMIT - 2, LIMIT - 1])
@@ -228,7 +228,7 @@ def test_a_receiver_refuses_more_at_the_length_already(size: int) -> None:
 
 @pytest.mark.parametrize(("size", "taken"), [(0, False), (31, False), (32, True), (33, True)])
 def test_the_first_frame_holds_a_topic_id(size: int, taken: bool) -> None:
-    """Bytes behind the id are ignored, as postcard does."""
+    """Bytes after the id are ignored, as postcard does."""
     reader = FrameReader(LIMIT)
     first = size.to_bytes(4, "big") + (TOPIC + b"!")[:size]
     if taken:
@@ -241,13 +241,16 @@ def test_the_first_frame_holds_a_topic_id(size: int, taken: bool) -> None:
 
 
 def read(stream: bytes, cuts: list[int]) -> tuple[list[bytes], TopicId | None, bool]:
-    """Feed ``stream`` cut at ``cuts``; return the bodies, the topic, and whether it failed in the end."""
+    """Feed ``stream`` in pieces cut at ``cuts``.
+
+    Return the bodies, the topic, and whether it ended in an error.
+    """
     reader, bodies, start = FrameReader(LIMIT), [], 0
     for cut in [
         *sorted(cuts),
         len(stream),
         len(stream),
-    ]:  # the empty chunk shows a failure behind good frames
+    ]:  # the empty chunk reveals an error after valid frames
         try:
             bodies += reader.feed(stream[start:cut])
         except DecodeError:

@@ -1,4 +1,4 @@
-"""HPKE as ed25519-dalek-hpke does it; whole records of the crate are in test_tracker_record.py."""
+"""HPKE as in ed25519-dalek-hpke; test_tracker_record.py tests whole records of the crate."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def test_too_short_is_refused(size: int) -> None:
 
 
 def test_an_ephemeral_key_of_low_order_is_refused() -> None:
-    """RFC 9180 section 7.1.4: the shared secret would be zero, known to everybody."""
+    """RFC 9180 section 7.1.4: the shared secret would be zero and thus known to anyone."""
     with pytest.raises(DecodeError, match="low order"):
         hpke.open_sealed(SEED, SEALED[:8] + bytes(32) + SEALED[40:])
 
 
 def test_a_key_is_the_ed25519_seeds_own() -> None:
-    """The X25519 key comes from the Ed25519 seed, not from the seed's bytes."""
+    """The X25519 key is derived from the Ed25519 seed, not from the public key."""
     assert hpke.seal(SEED, b"", EPHEMERAL) != hpke.seal(SecretKey(SEED).endpoint_id, b"", EPHEMERAL)

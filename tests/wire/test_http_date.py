@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import email.utils
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from hypothesis import given
@@ -12,7 +13,10 @@ from kukuri_sidecar.wire.http_date import decode_http_date, encode_http_date
 
 @given(st.integers(0, 253_402_300_799))
 def test_dates_are_what_others_write(unix_s: int) -> None:
-    text = email.utils.formatdate(unix_s, usegmt=True)
+    at = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(
+        seconds=unix_s
+    )  # gmtime of Windows ends in the year 3000
+    text = email.utils.format_datetime(at, usegmt=True)
     assert encode_http_date(unix_s) == text
     assert decode_http_date(text) == unix_s
 

@@ -35,7 +35,7 @@ def test_signatures_of_the_iroh_wheel(inputs: Any, expected: Any) -> None:
 
 @pytest.mark.parametrize(("inputs", "expected"), vectors("iroh", "endpoint_id_bytes"))
 def test_we_refuse_points_that_can_never_sign(inputs: Any, expected: Any) -> None:
-    """Upstream decodes low-order and non-canonical points and fails them in the handshake; we do it here."""
+    """iroh decodes low-order and non-canonical points and fails in the handshake; we refuse them here."""
     assert not is_valid_endpoint_id(EndpointId(bytes.fromhex(inputs["bytes"])))
 
 

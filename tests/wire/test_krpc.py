@@ -1,4 +1,4 @@
-"""KRPC messages against the BEPs' examples and against datagrams of libtorrent and bittorrent-dht."""
+"""KRPC messages: examples from the BEPs, and datagrams of libtorrent and bittorrent-dht."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ QUERIES = {
 
 
 def without_put_target(data: bytes) -> bytes:
-    """Return the datagram as libtorrent and bittorrent-dht send it: only mainline names a put's target."""
+    """Return the datagram without a put's `target`, as libtorrent and bittorrent-dht send it."""
     message = bencode.decode(data)
     assert isinstance(message, dict)
     if message.get(b"q") == b"put":
@@ -85,7 +85,7 @@ def without_put_target(data: bytes) -> bytes:
     ],
 )
 def test_a_put_names_its_target(args: PutMutable | PutImmutable) -> None:
-    """Rust nodes (mainline 7.0.0 src/common/messages/internal.rs) drop a put that does not."""
+    """Rust nodes (mainline 7.0.0 src/common/messages/internal.rs) drop a put without `target`."""
     target = args.item.target if isinstance(args, PutMutable) else immutable_target(args.value)
     assert b"6:target20:" + target in encode(Query(b"tid1", DhtNodeId(bytes(20)), args))
 
@@ -142,7 +142,7 @@ def test_fields_of_answers() -> None:
 
 
 def test_the_largest_put_fits_an_ethernet_frame() -> None:
-    """1,000 bytes of value are BEP 44's bound; 1,452 are left of 1,500 by the headers of IPv6 and UDP."""
+    """BEP 44 allows 1,000 bytes of value; IPv6 and UDP headers leave 1,452 of 1,500 bytes."""
     value = bencode.Encoded(bencode.encode(bytes(996)))
     item = sign_item(SecretKey(bytes(32)), value, MAX_SEQ, bytes(MAX_SALT_BYTES))
     put = PutMutable(item, bytes(MAX_TOKEN_BYTES), MAX_SEQ)
@@ -209,7 +209,7 @@ def test_what_is_read_can_be_written_and_read_again(data: bytes) -> None:
         assert decode(encode(message)) == message
 
 
-# --- tolerance: each line is a peer that exists (mainline-dht.md 1.2, 2.3, 3.5) --------------------------
+# --- tolerance: each case occurs in existing implementations ------------------------------------------------
 
 
 def query(method: bytes, args: dict[bytes, Any], **top: Any) -> Message:

@@ -34,7 +34,7 @@ TOPIC = TopicId(b"t" * 32)
 
 addresses = st.builds(
     SocketAddr, st.ip_addresses().map(str), st.sampled_from([1, 4433, 65_535])
-)  # two ports: one per family
+)  # two ports: one per address family
 records = st.builds(
     LocalRecord,
     st.binary(min_size=32, max_size=32).map(EndpointId),
@@ -66,7 +66,7 @@ def test_dnspython_reads_the_same(record: LocalRecord) -> None:
     )
 
 
-# A real node, heard on the wire: iroh-mdns-address-lookup 0.6.1, swarm-discovery 0.6.6, tests/peers/iroh-peer
+# Captured from a real node: iroh-mdns-address-lookup 0.6.1, swarm-discovery 0.6.6, tests/peers/iroh-peer
 # --mdns --bind 10.77.0.1:4433 --secret-hex 07..07.
 RUST_QUESTION = "000000000001000000000000075f69726f687631045f756470056c6f63616c00000c0001"
 RUST_RECORD = (
@@ -125,7 +125,7 @@ def test_a_question_names_whom_it_looks_for_to_them_alone(count: int) -> None:
 @pytest.mark.parametrize("tail", [b"", b"\xff" * 9, encode_question([EndpointId(bytes(32))])[12:]])
 def test_whatever_follows_a_question_it_is_one(tail: bytes) -> None:
     data = bytearray(encode_question() + tail)
-    data[11] = 1  # there is something additional
+    data[11] = 1  # declares an additional record
     assert decode(bytes(data)) == LocalMessage(is_question=True)
 
 
@@ -168,7 +168,7 @@ def test_any_bytes_are_read_or_refused(given_bytes: object) -> None:
 
 
 def hostile() -> list[bytes]:
-    """Messages that make a careless decoder work hard."""
+    """Return messages that are expensive for a careless decoder."""
     label = b"\x3f" + b"a" * 63
     long_name = label * 3 + b"\x3d" + b"b" * 61 + b"\x00"
     pointed = b"\xc0\x0c" + struct.pack(">HHIH", 33, 1, 0, 8) + bytes(6) + b"\xc0\x0c"
@@ -190,7 +190,10 @@ def hostile() -> list[bytes]:
 
 @pytest.mark.parametrize("number", range(len(hostile())))
 def test_a_hostile_message_costs_little(number: int) -> None:
-    """The goal is 1 ms per KiB on a free core; the best of many runs, and room for a slow machine."""
+    """The goal is 1 ms per KiB on an idle core.
+
+    The best of many runs counts, with a margin for slow machines.
+    """
     data = hostile()[number]
     best = float("inf")
     for _ in range(50):

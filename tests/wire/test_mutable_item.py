@@ -38,7 +38,7 @@ def test_vectors(vector: Any) -> None:
     assert item.is_genuine()
     if "seed" in vector:
         assert sign_item(SecretKey(bytes.fromhex(vector["seed"])), value, seq, salt) == item
-    else:  # BEP 44 gives the expanded key; its first half is the scalar of the public one
+    else:  # BEP 44 gives the expanded key; its first half is the private scalar
         scalar = bytes.fromhex(vector["private_key_expanded"])[:32]
         assert crypto_scalarmult_ed25519_base_noclamp(scalar) == key
 

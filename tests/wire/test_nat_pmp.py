@@ -1,4 +1,4 @@
-"""NAT-PMP as a real router speaks it."""
+"""NAT-PMP messages, compared with those of a real router."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ ANSWERS = {name: bytes.fromhex(answer) for name, answer in load("port_mapping")[
 
 
 def test_requests_are_laid_out_as_the_rfc_says() -> None:
-    assert bytes.fromhex("0000") == nat_pmp.ADDRESS_REQUEST  # section 3.2
+    assert bytes.fromhex("0000") == nat_pmp.ADDRESS_REQUEST  # RFC 6886 section 3.2
     assert nat_pmp.encode_request(40_000, 600, 40_001) == bytes.fromhex(
         "00 01 0000 9c40 9c41 00000258"
-    )  # 3.3
+    )  # RFC 6886 section 3.3
 
 
 def test_what_a_router_answers() -> None:
-    """PROVENANCE.md says which one."""
+    """tests/vectors/PROVENANCE.md names the router."""
     assert nat_pmp.decode_response(ANSWERS["address"]) == nat_pmp.ExternalAddress("45.9.9.1")
     assert nat_pmp.decode_response(ANSWERS["mapped"]) == nat_pmp.Mapping(40_002, 40_002, 600)
     assert nat_pmp.decode_response(ANSWERS["removed"]) == nat_pmp.Mapping(40_002, 0, 0)

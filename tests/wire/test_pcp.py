@@ -1,4 +1,4 @@
-"""PCP as a real router speaks it."""
+"""PCP messages, compared with those of a real router."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ ANSWERS = {name: bytes.fromhex(answer) for name, answer in load("port_mapping")[
 def test_a_request_is_laid_out_as_the_rfc_says() -> None:
     request = pcp.encode_request("192.168.77.2", 40_000, NONCE, 600, SocketAddr("0.0.0.0", 40_001))
     own, any_host = "0000 0000 0000 0000 0000 ffff c0a8 4d02", "0000 0000 0000 0000 0000 ffff 0000 0000"
-    header = bytes.fromhex(f"02 01 0000 00000258 {own}")  # section 7.1
-    body = NONCE + bytes.fromhex(f"11 000000 9c40 9c41 {any_host}")  # section 11.1
+    header = bytes.fromhex(f"02 01 0000 00000258 {own}")  # RFC 6887 section 7.1
+    body = NONCE + bytes.fromhex(f"11 000000 9c40 9c41 {any_host}")  # RFC 6887 section 11.1
     assert request == header + body
 
 
 def test_what_a_router_answers() -> None:
-    """PROVENANCE.md says which one."""
+    """tests/vectors/PROVENANCE.md names the router."""
     external = SocketAddr("45.9.9.1", 40_000)
     assert pcp.decode_response(ANSWERS["mapped"]) == pcp.Mapping(0, 600, NONCE, 40_000, external)
     assert pcp.decode_response(ANSWERS["longer than it gives"]).lifetime_s == 600
@@ -37,7 +37,7 @@ def test_what_a_router_answers() -> None:
     [(56, False), (60, True), (62, False), (pcp.MAX_BYTES, True), (pcp.MAX_BYTES + 4, False)],
 )
 def test_its_size(size: int, is_good: bool) -> None:
-    """A MAP takes 60 bytes, options follow in fours (section 7.3)."""
+    """A MAP response takes 60 bytes; the size of options is a multiple of 4 (RFC 6887 section 7.3)."""
     answer = ANSWERS["mapped"][:size].ljust(size, b"\0")
     if is_good:
         assert pcp.decode_response(answer).result == 0
@@ -48,7 +48,7 @@ def test_its_size(size: int, is_good: bool) -> None:
 
 @pytest.mark.parametrize(("at", "value"), [(0, 1), (1, 0x01), (1, 0x82), (36, 6)])
 def test_other_messages_are_none_of_ours(at: int, value: int) -> None:
-    """Another version, a request, an answer to a PEER, TCP."""
+    """Another version, a request, a response to PEER, a mapping for TCP."""
     answer = bytearray(ANSWERS["mapped"])
     answer[at] = value
     with pytest.raises(DecodeError):

@@ -60,7 +60,7 @@ def test_addresses_yield_to_a_long_relay_url(above: int) -> None:
     fixed = len(encode_peer_data("https://r/", [addr]))
     url = "https://r/" + "p" * (
         MAX_OWN_BYTES - fixed - 1 + above
-    )  # from 128 on its length takes a second byte
+    )  # from 128 on, its length takes a second byte
     encoded = encode_peer_data(url, [addr])
     assert len(encoded) <= MAX_OWN_BYTES
     assert decode_peer_data(encoded) == PeerData(url, () if above > 0 else (addr,))
@@ -99,7 +99,7 @@ def test_of_a_peers_addresses_the_first_are_kept(count: int) -> None:
         (b"\x00\x01\x02", 2),  # address family
         (b"\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00", 12),  # 2^64 - 1 addresses
         (b"\x01\x02\xff\xff\x00", 2),  # not UTF-8
-        (b"\x01\x7fhttps", 7),  # cut short
+        (b"\x01\x7fhttps", 7),  # truncated
     ],
 )
 def test_malformed(data: bytes, offset: int) -> None:

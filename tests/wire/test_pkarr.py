@@ -61,7 +61,7 @@ def test_packets_of_iroh(inputs: Any, expected: Any) -> None:
         tuple(value for key, _, value in texts if key == "relay"),
         next((value for key, _, value in texts if key == "user-data"), None),
     )
-    if inputs["values"][0].startswith("relay="):  # the order in which iroh writes, and we
+    if inputs["values"][0].startswith("relay="):  # iroh and we write the values in this order
         assert sign_endpoint_data(secret, parse_packet(packet), timestamp_us) == packet
 
 
@@ -159,7 +159,7 @@ def packet_with(*texts: bytes, name: str | None = None) -> SignedPacket:
 
 
 def test_values_without_sense_are_skipped() -> None:
-    """As iroh does; unknown keys too, where iroh drops the whole packet (iroh-wire.md 3.1)."""
+    """Like iroh. We skip unknown keys too, where iroh drops the whole packet."""
     texts = (
         b"addr=1.2.3.4:5",
         b"addr=1.2.3.4:5",
@@ -194,7 +194,7 @@ def test_records_below_an_origin_and_in_pieces() -> None:
 
 
 def test_our_packet_stays_small() -> None:
-    """500 bytes: then even mainline's answer with 20 nodes is one datagram (mainline-dht.md section 0.7)."""
+    """At most 500 bytes: then even mainline's answer with 20 nodes fits one datagram."""
     many = tuple(SocketAddr(f"2001:db8::{i:x}", 40_000) for i in range(1, 30))
     data = EndpointData(many, (RELAY, "https://" + "r" * 300), "u" * 100)
     packet = sign_endpoint_data(SECRET, data, 1)

@@ -1,4 +1,4 @@
-"""Invariant of ARCHITECTURE.md section 5: wire and proto reach neither the world nor its clocks."""
+"""Invariant: the layers wire and proto use neither I/O nor clocks."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ FORBIDDEN = frozenset(
     {"anyio", "asyncio", "trio", "socket", "ssl", "select", "selectors", "time", "random", "secrets", "os"}
     | {"threading", "subprocess", "multiprocessing", "concurrent"}
 )
-# aioquic's configuration wants this constant; it opens nothing.
+# aioquic's configuration needs this constant; it opens nothing.
 ALLOWED = {("proto/quic", "ssl", "CERT_NONE")}
 
 
 def imports(source: str) -> list[tuple[str, str]]:
-    """Return (top-level module, imported name or "") of every import, wherever it stands."""
+    """Return (top-level module, imported name or "") of every import, at any place in the file."""
     found = []
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):

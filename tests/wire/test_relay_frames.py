@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 from vector_files import vectors
 
 PEER = SecretKey(b"\x2a" * 32).endpoint_id
-NOT_OURS = (5, 6, 7, 11, 12)  # frame types that only a relay of upstream writes
+NOT_OURS = (5, 6, 7, 11, 12)  # frame types that only iroh's relay sends
 
 
 @pytest.mark.parametrize(("inputs", "expected"), vectors("iroh", "relay_handshake"))
@@ -31,7 +31,7 @@ def test_handshake(inputs: Any, expected: Any) -> None:
 
 
 def meaning(inputs: Any) -> wire.Frame:
-    """What a vector of upstream's snapshot says."""
+    """Return the frame that a vector of iroh's snapshot describes."""
     data = bytes.fromhex(inputs.get("data", ""))
     match inputs["type"]:
         case 4 | 6:
@@ -43,9 +43,9 @@ def meaning(inputs: Any) -> wire.Frame:
         case 8:
             return wire.Gone(EndpointId.from_hex(inputs["id"]))
         case 9:
-            return wire.Ping(data)
+            return wire.RelayPing(data)
         case 10:
-            return wire.Pong(data)
+            return wire.RelayPong(data)
         case 11:
             return wire.Health(inputs["text"])
         case 12:
@@ -67,15 +67,15 @@ def test_frames_of_ours_are_upstream_s(inputs: Any, expected: Any) -> None:
     match frame:
         case wire.Gone():
             ours = wire.encode_gone(frame.peer)
-        case wire.Ping():
+        case wire.RelayPing():
             ours = wire.encode_ping(frame.data)
-        case wire.Pong():
+        case wire.RelayPong():
             ours = wire.encode_pong(frame.data)
         case wire.Status():
             ours = wire.encode_status(frame)
         case wire.Datagrams():
             ours = wire.encode_datagram(frame.peer, frame.datagrams[0])
-            ours = ours[:33] + bytes([inputs["ecn"]]) + ours[34:]  # ECN is not ours to tell
+            ours = ours[:33] + bytes([inputs["ecn"]]) + ours[34:]  # we do not set ECN
     assert ours.hex() == expected["frame"]
 
 

@@ -1,4 +1,4 @@
-"""The infohash of scheme `announce`: fixed bytes, made with sha1sum and sha512sum, not with our code."""
+"""The infohash of scheme `announce`: fixed bytes, computed with sha1sum and sha512sum instead of our code."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ZERO, FULL = TopicId(bytes(32)), TopicId(bytes(range(32)))
     ],
 )
 def test_fixed_bytes(topic_id: TopicId, secret: bytes | None, epoch: int, key: str) -> None:
-    """Members of different releases must meet: these never change."""
+    """These bytes must never change, because members with different releases must find each other."""
     assert announce_key(topic_id, secret, epoch).hex() == key
 
 

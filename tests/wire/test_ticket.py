@@ -33,7 +33,7 @@ def ticket(entries: bytes, count: int, *, variant: bytes = b"\0", id_: bytes = I
 
 def addr_of(text: str) -> SocketAddr:
     host, _, port = text.rpartition(":")
-    parsed = SocketAddr.parse(f"{host}:1")  # the vectors hold port 0, which a user may not type
+    parsed = SocketAddr.parse(f"{host}:1")  # the vectors contain port 0, which a user may not enter
     return SocketAddr(parsed.host, int(port))
 
 
@@ -52,7 +52,7 @@ def test_endpoint_ids_of_the_iroh_wheel(inputs: Any, expected: Any) -> None:
     "text", [ID_BASE32[:-1], ID_BASE32 + "a", ID_BASE32[:-1] + "b", "endpoint" + "a" * 44]
 )
 def test_base32_of_an_id_has_52_characters(text: str) -> None:
-    """Also when it begins like a ticket."""
+    """This includes an id that begins like a ticket."""
     if len(text) == 52 and text.startswith("endpoint"):
         assert parse_peer(text).endpoint_id == parse_endpoint_id(text)
     else:
@@ -92,11 +92,11 @@ def test_round_trip(addr: EndpointAddr) -> None:
         (ticket(V4_ENTRY * 2, 2), EndpointAddr(ID, (V4,))),
         (ticket(V4_ENTRY + b"\x00\x06data:x", 2), EndpointAddr(ID, (V4,))),
         (ticket(V4_ENTRY + b"\x00\x09https://a", 2), EndpointAddr(ID, (V4,), ("https://a",))),
-        (ticket(V4_ENTRY + b"\x02\x05\x03abc", 2), EndpointAddr(ID, (V4,))),  # custom, iroh > 1.0.3
+        (ticket(V4_ENTRY + b"\x02\x05\x03abc", 2), EndpointAddr(ID, (V4,))),  # custom address, iroh > 1.0.3
         (
             ticket(V4_ENTRY + b"\x02\x05\x00\x01" + bytes(30), 2),
             EndpointAddr(ID, (V4,)),
-        ),  # custom, iroh <= 1.0.3
+        ),  # custom address, iroh <= 1.0.3
         (ticket(b"\x02\x05\x03abc" + V4_ENTRY, 2), EndpointAddr(ID)),
     ],
     ids=[

@@ -1,4 +1,4 @@
-"""Tickets and ids against the iroh wheel itself: same texts, same verdicts."""
+"""Tickets and ids compared with the iroh wheel: the same text, and the same inputs accepted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Records of distributed-topic-tracker: the crate's own vectors, and what strangers may put in a slot."""
+"""Records of distributed-topic-tracker: the crate's own vectors, and hostile records in a slot."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.tracker_record import (
 )
 from vector_files import vectors
 
-Vector = dict[str, Any]  # what JSON holds
+Vector = dict[str, Any]  # any JSON object
 
 SECRET = SecretKey(bytes(32))
 SLOT = slot_at(TopicId(bytes(32)), b"secret", 29_000_000)
@@ -58,7 +58,7 @@ def test_keys_of_a_minute_are_the_crates(inputs: Vector, expected: Vector) -> No
 
 @pytest.mark.parametrize(("inputs", "expected"), vectors("tracker", "records"))
 def test_a_record_is_signed_as_the_crate_signs_it(inputs: Vector, expected: Vector) -> None:
-    """Ed25519 is deterministic: equal to the last bit."""
+    """Ed25519 is deterministic, so the records are identical."""
     publisher = SecretKey(bytes.fromhex(inputs["publisher_seed_hex"]))
     peers = [EndpointId(peer) for peer in hexes(inputs["active_peers"])]
     record = sign_record(slot_of(inputs), publisher, peers, hexes(inputs["message_hashes"]))
@@ -79,7 +79,7 @@ def test_a_sealed_record_of_the_crate_opens(inputs: Vector, expected: Vector) ->
 
 @given(st.lists(ws.endpoint_ids, max_size=7), st.lists(st.binary(min_size=32, max_size=32), max_size=7))
 def test_a_record_comes_back_from_its_item(peers: list[EndpointId], hashes: list[bytes]) -> None:
-    """Five peers and five hashes at most; an item always fits in the DHT."""
+    """At most five peers and five hashes; an item always fits in the DHT."""
     hashes = [text for text in hashes if any(text)]
     sealed = seal_record(SLOT, sign_record(SLOT, SECRET, peers, hashes), RANDOMNESS)
     item = record_item(SLOT, sealed)
@@ -107,7 +107,7 @@ def test_a_record_is_of_one_topic_secret_and_minute(other: Slot) -> None:
 
 
 def test_a_record_moved_to_another_minute_is_refused() -> None:
-    """Whoever can open it can seal it again; the signature says which minute it is of."""
+    """A member that can decrypt a record can encrypt it again, but the signature covers the minute."""
     other = slot_at(SLOT.topic_id, b"secret", SLOT.minute + 1)
     with pytest.raises(DecodeError, match="another topic or minute"):
         parse_record(other, open_record(other, seal_record(other, RECORD, RANDOMNESS)))
@@ -129,7 +129,7 @@ def test_a_short_record_is_refused(size: int) -> None:
 
 @pytest.mark.parametrize("content", [b"", b"of an application", bytes(319)])
 def test_content_of_applications_counts_as_empty(content: bytes) -> None:
-    """The crate joins such a publisher too (bootstrap.rs)."""
+    """The crate joins through such a publisher too (bootstrap.rs)."""
     signed = RECORD[:72] + content
     record = parse_record(SLOT, signed + SECRET.sign(signed))
     assert record == TrackerRecord(SECRET.endpoint_id)

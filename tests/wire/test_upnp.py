@@ -1,4 +1,4 @@
-"""UPnP as a real router speaks it, and as an evil one might."""
+"""UPnP messages of a real router, and of a hostile one."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def service(url: str, type_: str = SERVICE) -> bytes:
 
 
 def test_a_real_router() -> None:
-    """PROVENANCE.md says which one."""
+    """tests/vectors/PROVENANCE.md names the router."""
     assert upnp.decode_search_answer(ANSWER, ROUTER) == LOCATION
     (found,) = upnp.decode_description(TEXTS["description"], LOCATION)
     assert found == upnp.Service(SERVICE, f"http://{ROUTER}:5000/ctl/IPConn")

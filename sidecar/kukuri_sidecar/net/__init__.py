@@ -1,4 +1,4 @@
-"""Drivers: the only layer that touches sockets and the wall clock.
+"""Network drivers: the only layer that uses sockets and the wall clock.
 
-Knows bytes and addresses; knows no topics and no JSON.
+Knows bytes and addresses, but no topics and no JSON.
 """

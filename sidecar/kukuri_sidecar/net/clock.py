@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable
 from math import ceil, inf, isfinite
 
-MAX_DRIFT_MS = 100.0  # ours: below, a second look at a moment gives the number of the first
+MAX_DRIFT_MS = 100.0  # up to this drift, the same moment always gives the same number
 
 WallMs = Callable[[], int]
-"""Returns Unix time in whole milliseconds. For records, envelopes and the host's eyes; never for timers."""
+"""Returns Unix time in whole milliseconds. For records, envelopes and the host; never for timers."""
 
 
 def wall_ms() -> int:
@@ -18,10 +18,10 @@ def wall_ms() -> int:
 
 
 def whole_ms(moment: float) -> float:
-    """Return the first whole millisecond at or after a moment of the monotonic clock, for ``CancelScope``.
+    """Round a time of the monotonic clock up to a whole millisecond, for ``CancelScope``.
 
-    uvloop's clock knows no others. It wakes a scope up to half a millisecond early, and anyio then spins
-    until the deadline: 0.65 ms of CPU for each.
+    uvloop's clock has whole milliseconds only. It wakes a scope up to half a millisecond early, and anyio
+    then spins until the deadline: 0.65 ms of CPU time for each.
     """
     if not isfinite(moment):
         return moment
@@ -30,9 +30,9 @@ def whole_ms(moment: float) -> float:
 
 
 class Instants:
-    """Moments of the monotonic clock as Unix milliseconds, the same number whenever one is asked for.
+    """Converts monotonic times to Unix milliseconds; the same time always gives the same number.
 
-    The clocks drift apart (NTP, suspend): beyond ``MAX_DRIFT_MS`` the numbers follow the wall.
+    The clocks drift apart (NTP, suspend): beyond ``MAX_DRIFT_MS`` the numbers follow the wall clock.
     """
 
     def __init__(self, wall_ms: WallMs) -> None:
@@ -40,12 +40,12 @@ class Instants:
         self._offset_ms = -inf
 
     def at_ms(self, moment: float, now: float) -> int:
-        """Return when the finite monotonic ``moment`` (seconds) is or was; ``now`` is the present one."""
+        """Return the Unix time of ``moment``, a finite monotonic time in seconds; ``now`` is the present."""
         offset_ms = self._wall_ms() - 1000 * now
         if abs(offset_ms - self._offset_ms) > MAX_DRIFT_MS:
             self._offset_ms = offset_ms
         return round(self._offset_ms + 1000 * moment)
 
     def date_ms(self, moment: float | None, now: float) -> int | None:
-        """Return as ``at_ms`` does; None when the moment never comes."""
+        """Return the same as ``at_ms``; None when the moment never comes."""
         return None if moment is None or moment == inf else self.at_ms(moment, now)

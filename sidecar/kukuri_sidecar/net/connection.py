@@ -1,4 +1,4 @@
-"""One authenticated connection as its user sees it, and what a user is."""
+"""An authenticated connection as its user sees it, and the interface of such a user."""
 
 from __future__ import annotations
 
@@ -13,36 +13,39 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class ConnectionUser(Protocol):
-    """Who a connection belongs to. Called on the loop, synchronously; must not block and must not raise."""
+    """The owner of a connection.
+
+    Called synchronously on the event loop; must not block and must not raise.
+    """
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Take bytes in order; call ``connection.consume`` when they are really consumed."""
+        """Handle stream data, in order; call ``connection.consume`` once it is really consumed."""
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
-        """The peer abandoned its sending side. Forget what is unread: its credit is already returned."""
+        """Handle a reset of the peer's sending side. Discard unread data: its credit is already returned."""
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """The peer does not want our data; further sends on the stream are dropped."""
+        """Handle STOP_SENDING of the peer; further sends on the stream are dropped."""
 
     def progressed(self, connection: Connection) -> None:
-        """Acknowledgements arrived: ``backlog`` may have fallen."""
+        """Handle acknowledgements: ``backlog`` may be smaller now."""
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """The connection is over; called exactly once, last."""
+        """Handle the end of the connection; called exactly once, last."""
 
 
 class Driver(Protocol):
-    """What a connection needs of the endpoint that drives it."""
+    """What a connection needs from its endpoint."""
 
     def wake(self) -> None:
-        """Send what is due at the end of this loop pass."""
+        """Transmit at the end of this loop pass."""
 
     def usable(self, addresses: Iterable[SocketAddr]) -> list[SocketAddr]:
-        """Return the different addresses that can be reached."""
+        """Return the addresses that can be reached, without duplicates."""
 
 
 class Connection:
-    """Authenticated and live, until ``closed`` of its user was called."""
+    """An authenticated connection; live until its user's ``closed`` is called."""
 
     __slots__ = ("_core", "_endpoint", "user")
 
@@ -53,7 +56,7 @@ class Connection:
 
     @property
     def peer(self) -> EndpointId:
-        """The proven id of the other side."""
+        """The proven id of the peer."""
         return cast("EndpointId", self._core.peer)
 
     @property
@@ -63,28 +66,28 @@ class Connection:
 
     @property
     def inbound(self) -> bool:
-        """Say whether the peer dialled us."""
+        """Return whether the peer dialled us."""
         return self._core.inbound
 
     @property
     def established_at(self) -> float:
-        """When it became live, on the loop's clock."""
+        """When it was established, on the loop's clock."""
         return self._core.established_at
 
     @property
     def address(self) -> SocketAddr | None:
-        """Where the peer is now, None behind a relay; a link-local scope is our own affair and stays out."""
+        """The peer's present address without a link-local scope; None behind a relay."""
         host, port = address = self._core.address
         return None if is_relayed(address) else SocketAddr(host.partition("%")[0], port)
 
     @property
     def path(self) -> Literal["direct", "relay"]:
-        """How datagrams travel now."""
+        """How datagrams travel at present."""
         return "relay" if is_relayed(self._core.address) else "direct"
 
     @property
     def heard_at(self) -> float:
-        """When the peer was heard the last time, on the loop's clock."""
+        """When the peer was last heard, on the loop's clock."""
         return self._core.heard_at
 
     @property
@@ -94,49 +97,49 @@ class Connection:
 
     @property
     def is_waiting_for_ack(self) -> bool:
-        """Say whether the peer has not acknowledged everything yet that it must."""
+        """Return whether a packet is in flight that the peer must acknowledge."""
         return self._core.is_waiting_for_ack
 
     @property
     def is_closed(self) -> bool:
-        """Say whether nothing can be sent any more; the user's ``closed`` was called or is about to be."""
+        """Return whether nothing can be sent any more; the user's ``closed`` was called or is about to be."""
         return self._core.is_closed
 
     def open_uni(self) -> int:
-        """Open a stream to the peer and return its id; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream and return its id; LimitReached when the peer allows no more."""
         return self._core.open_uni()
 
     def send(self, stream_id: int, data: bytes, *, end: bool = False) -> None:
-        """Queue data; leaves at the end of this loop pass.
+        """Queue data, which is sent at the end of this loop pass.
 
-        Dropped and counted when the stream or connection is over. LimitReached above
-        ``limits.max_stream_backlog_bytes``: look at ``backlog`` long before.
+        Dropped and counted when the stream or connection has ended. Raises LimitReached above
+        ``limits.max_stream_backlog_bytes``; callers should check ``backlog`` long before.
         """
         self._core.send(stream_id, data, is_end=end)
         self._endpoint.wake()
 
     def backlog(self, stream_id: int | None = None) -> int:
-        """Return bytes accepted and not yet acknowledged; of all streams with None."""
+        """Return the bytes accepted and not yet acknowledged; of all streams with None."""
         return self._core.backlog(stream_id)
 
     def acked(self, stream_id: int) -> int:
-        """Return bytes acknowledged from the start of the stream, contiguous."""
+        """Return how many bytes from the stream's start are acknowledged without a gap."""
         return self._core.acked(stream_id)
 
     @property
     def answer_delay_s(self) -> float:
-        """How long the peer held its last acknowledgement back."""
+        """How long the peer delayed its last acknowledgement."""
         return self._core.answer_delay_s
 
     def acknowledge_late(self) -> None:
-        """Let acknowledgements of lone packets wait for company; the peer has to do the same.
+        """Delay ACKs of single packets so that they can travel with data; the peer has to do the same.
 
-        It saves both sides half of the packets where messages are few. A lost one is sent again later.
+        This saves both sides half of the packets when messages are few. A lost packet is sent again later.
         """
         self._core.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Have the peer acknowledge at once what is sent next."""
+        """Make the peer acknowledge at once what is sent next."""
         self._core.hasten_ack()
 
     def consume(self, stream_id: int, count: int) -> None:
@@ -145,31 +148,35 @@ class Connection:
         self._endpoint.wake()
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
-        """Ask the peer to stop (STOP_SENDING); what still comes is dropped, its credit returns by itself."""
+        """Ask the peer to stop (STOP_SENDING); later data is dropped, and its credit returned by itself."""
         self._core.stop_receiving(stream_id, code)
         self._endpoint.wake()
 
     def reset(self, stream_id: int, code: int) -> None:
-        """Abandon our sending side of the stream."""
+        """Reset our sending side of the stream."""
         self._core.reset(stream_id, code)
         self._endpoint.wake()
 
     def try_addresses(self, addresses: Iterable[SocketAddr], *, is_mutual: bool = False) -> None:
-        """Move to the first address where the peer answers; nothing happens unless we dialled it.
+        """Move to the first address where the peer answers; only the side that dialled moves.
 
-        ``is_mutual``: the peer tries ours at the same time, and whoever was dialled only shows itself.
+        ``is_mutual``: the peer tries our addresses at the same time, and the dialled side sends pings to open
+        its NAT.
         """
         if not self.is_closed:
             self._core.try_paths(self._endpoint.usable(addresses), is_mutual=is_mutual)
             self._endpoint.wake()
 
     def send_note(self, data: bytes) -> None:
-        """Say a few bytes beside the streams; they may get lost, and a plain iroh node never reads them."""
+        """Send a short note beside the streams. It can get lost, and a plain iroh node never reads it."""
         self._core.send_note(data)
         self._endpoint.wake()
 
     def close(self, code: int = 0, reason: str = "") -> None:
-        """Close; unsent data is lost. The user's ``closed`` follows at the end of this loop pass."""
+        """Close the connection; unsent data is lost.
+
+        The user's ``closed`` is called at the end of this loop pass.
+        """
         self._core.close(code, reason)
         self._endpoint.wake()
 
@@ -179,7 +186,7 @@ class Connection:
 
 
 class _Nobody:
-    """The user of a connection that nobody has taken yet."""
+    """Placeholder for the user of a connection that has none."""
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
         connection.consume(stream_id, len(data))

@@ -1,7 +1,7 @@
-"""Looks TXT records up by DNS, as iroh does: staggered questions over all servers, the first answer counts.
+"""Lookup of TXT records by DNS, as iroh does: staggered queries to all servers, the first answer counts.
 
-Each question has a socket of its own, so a random port beside its random id: who forges answers must guess
-both, and what they say is not believed anyway. Only our bounded decoder looks at them.
+Each query has its own socket, and so a random port beside its random id: an attacker has to guess both to
+forge an answer. Its content is not trusted in any case. Only our own decoder, with its limits, reads it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 STARTS_S = (0.0, 0.2, 0.3, 0.6, 1.0, 2.0, 3.0)  # iroh 1.4.1 address_lookup/dns.rs DNS_STAGGERING_MS
 JITTER = 0.2  # iroh-dns src/dns.rs MAX_JITTER_PERCENT
-TCP_FROM_S = 1.0  # ours: where UDP has brought nothing until then, a firewall may let TCP through
+TCP_FROM_S = 1.0  # if UDP has brought no answer by then, a firewall may still let TCP through
 
 _LENGTH_BYTES = 2  # RFC 1035 section 4.2.2
 
@@ -41,7 +41,7 @@ async def look_up_txt(
 ) -> DnsMessage | None:
     """Return the first answer with TXT records; None when every server says that there are none.
 
-    ``timeout_s`` is each question's. Raises DnsFailure when a server did not answer and none had records.
+    ``timeout_s`` applies to each query. Raises DnsFailure when a server did not answer and none had records.
     """
     look_up = _LookUp(name, servers, timeout_s, rng, tally)
     async with anyio.create_task_group() as tasks:
@@ -54,7 +54,7 @@ async def look_up_txt(
 
 
 class _LookUp:
-    """One name, all servers in turn."""
+    """Lookup of one name, with all servers in turn."""
 
     def __init__(
         self, name: str, servers: Sequence[Address], timeout_s: float, rng: Rng, tally: Tally
@@ -66,11 +66,11 @@ class _LookUp:
         self._tally = tally
         self._has_udp = False
         self.found: DnsMessage | None = None
-        self.failures: dict[str, str] = {}  # server -> reason, of those without an answer so far
-        self._final: set[Address] = set()  # who has said all that he will
+        self.failures: dict[str, str] = {}  # server -> reason, for servers without an answer so far
+        self._final: set[Address] = set()  # servers whose answer will not change
 
     async def ask(self, index: int, start_s: float, everything: anyio.CancelScope) -> None:
-        """Ask the server whose turn it is; end ``everything`` when nothing is left to be learnt."""
+        """Query the server whose turn it is; cancel ``everything`` when no other answer can matter."""
         await anyio.sleep(start_s * (1 + JITTER * (2 * self._rng.random() - 1)))
         server = self._servers[index % len(self._servers)]
         if server in self._final:
@@ -80,7 +80,9 @@ class _LookUp:
                 message = await self._exchange(server, by_tcp=start_s >= TCP_FROM_S and not self._has_udp)
         except TimeoutError:
             self.failures[server[0]] = "timeout"
-        except (OSError, anyio.EndOfStream, anyio.IncompleteRead) as exc:
+        except ConnectionError:  # Windows reports a refused UDP packet as a reset connection
+            self.failures[server[0]] = "Connection refused"
+        except (OSError, anyio.EndOfStream, anyio.IncompleteRead, anyio.BrokenResourceError) as exc:
             self.failures[server[0]] = getattr(exc, "strerror", None) or "connection closed"
         except DecodeError as exc:
             self.failures[server[0]] = exc.reason
@@ -111,7 +113,7 @@ class _LookUp:
         if not by_tcp:
             try:
                 message = await self._by_udp(server, question, id_)
-            except PermissionError:  # a local firewall
+            except PermissionError:  # a local firewall forbids UDP
                 pass
             else:
                 self._has_udp = True
@@ -126,7 +128,7 @@ class _LookUp:
         family = socket.AF_INET6 if ":" in server[0] else socket.AF_INET
         with socket.socket(family, socket.SOCK_DGRAM) as udp:
             udp.setblocking(False)
-            udp.connect(server)  # from now on the system drops what others send
+            udp.connect(server)  # from now on the system drops datagrams from other senders
             self._tally.asked()
             udp.send(question)
             while True:
@@ -134,7 +136,7 @@ class _LookUp:
                 try:
                     message = decode_message(udp.recv(MAX_MESSAGE_BYTES + 1))
                 except (DecodeError, BlockingIOError):
-                    continue  # perhaps forged: the true one may still come
+                    continue  # perhaps forged: the genuine answer may still come
                 if self._answers(message, id_):
                     return message
 

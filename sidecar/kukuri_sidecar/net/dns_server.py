@@ -1,4 +1,4 @@
-"""Answers DNS questions on one port, by UDP and by TCP."""
+"""DNS server on one port, by UDP and by TCP."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 _log = logging.getLogger(__name__)
 
-MAX_ANSWERING = 256  # ours: questions by UDP at once; a further one is dropped, and asked again
-MAX_CONNECTIONS = 64  # ours; a further one is closed at once
-TCP_S = 5.0  # ours: for a question to come in and its answer to leave
-PORT_ATTEMPTS = 16  # ours; a busy machine has one port in ten taken
+MAX_ANSWERING = 256  # UDP queries in progress; further ones are dropped, and the client repeats them
+MAX_CONNECTIONS = 64  # TCP connections; further ones are closed at once
+TCP_S = 5.0  # time for a query to arrive and its answer to be sent
+PORT_ATTEMPTS = 16  # on a busy machine one port in ten is taken
 _LENGTH_BYTES = 2  # RFC 1035 section 4.2.2
 
 Answer = Callable[[bytes, str, bool], Awaitable[bytes | None]]
-"""Takes a message, the asker's IP address and whether it came by UDP; None for no answer."""
+"""Takes a message, the client's IP address and whether it came by UDP; returns None for no answer."""
 
 
 class DnsServer:
-    """One port, both transports."""
+    """DNS server on one port, for both transports."""
 
     def __init__(self, bind: SocketAddr, answer: Answer) -> None:
         self._bind = bind
@@ -36,7 +36,7 @@ class DnsServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Return where we listen; ``run`` comes next. OSError when the address is taken or not ours."""
+        """Bind and return the address; call ``run`` next. OSError when the address is taken or not ours."""
         for attempts_left in reversed(range(PORT_ATTEMPTS)):
             self._udp = UdpSocket(self._bind, UdpCounters())
             host, port = self._udp.address
@@ -68,7 +68,7 @@ class DnsServer:
         try:
             if answer := await self._answer(data, asker[0], True):
                 self._udp.send(answer, asker)
-        except Exception:  # a question that breaks us must not end the others
+        except Exception:  # an error in one query must not end the others
             _log.exception("a question has no answer")
         finally:
             self._answering -= 1
@@ -89,7 +89,7 @@ class DnsServer:
                             return
                         await stream.send(len(answer).to_bytes(_LENGTH_BYTES, "big") + answer)
             except (TimeoutError, anyio.IncompleteRead, anyio.BrokenResourceError, anyio.ClosedResourceError):
-                pass  # whoever asked has what he wanted, or is too slow
+                pass  # the client is done or too slow
             except Exception:
                 _log.exception("a question has no answer")
             finally:

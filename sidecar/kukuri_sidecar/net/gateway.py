@@ -1,4 +1,4 @@
-"""The router that leads out of our network, by IPv4."""
+"""The IPv4 default gateway of this machine."""
 
 from __future__ import annotations
 
@@ -8,29 +8,35 @@ import sys
 from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
-PROBE = ("198.18.0.1", 9)  # RFC 2544: any address that is not ours; connecting a UDP socket sends nothing
+ANY_PORT = 9  # connecting a UDP socket sends nothing
 
 
 def find_gateway() -> tuple[str, str] | None:
-    """Return the router's address and ours on the way to it; None when there is no router.
+    """Return the gateway's address and our own address towards it; None without a gateway.
 
-    Costs well under a millisecond. Elsewhere than on Linux the router is guessed to have the first address of
-    our /24, as nearly every one at home: whoever has it otherwise is asked in vain.
+    Takes well under a millisecond.
     """
-    gateway = _from_kernel() if sys.platform == "linux" else None
-    if sys.platform == "linux" and gateway is None:
+    gateway = _default_gateway()
+    if gateway is None:
         return None
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            udp.connect((gateway, PROBE[1]) if gateway else PROBE)
+            udp.connect((gateway, ANY_PORT))
             own = str(udp.getsockname()[0])
     except OSError:
         return None
-    gateway = gateway or own.rpartition(".")[0] + ".1"
     return None if gateway == own else (gateway, own)
 
 
-def _from_kernel() -> str | None:
+def _default_gateway() -> str | None:
+    if sys.platform == "win32":
+        from kukuri_sidecar.net.ip_helper import default_gateway
+
+        return default_gateway()
+    if sys.platform == "darwin":
+        from kukuri_sidecar.net.route_socket import default_gateway
+
+        return default_gateway()
     try:
         return parse_routes(ROUTES.read_text())
     except OSError:  # some sandboxes forbid it

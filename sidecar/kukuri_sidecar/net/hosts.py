@@ -1,6 +1,7 @@
-"""Host names to addresses, by the system's resolver, in threads of ours.
+"""Resolution of host names by the system's resolver, in threads of our own.
 
-Not in the loop's: libuv looks up two names at a time, and a dead DNS server would hold both for many seconds.
+The loop's own resolver is not used: libuv looks up two names at a time, and a dead DNS server would block
+both for many seconds.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ from anyio import to_thread
 
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
-RESOLVE_TIMEOUT_S = 3.0  # api.md: dns.timeout_ms
+RESOLVE_TIMEOUT_S = 3.0  # the default of the setting dns.timeout_ms
 MAX_ADDRESSES_PER_NAME = 8
 
 
 async def resolve_host(host: HostPort) -> tuple[SocketAddr, ...]:
     """Return the addresses of a name or IP literal; empty when it does not resolve in time.
 
-    Link-local IPv6 addresses are left out: a SocketAddr has no scope to dial them with.
+    Link-local IPv6 addresses are left out: a SocketAddr has no scope, without which they cannot be dialled.
     """
     with suppress(ValueError):
         return (SocketAddr(str(ipaddress.ip_address(host.host)), host.port),)

@@ -1,8 +1,8 @@
-"""Asks one HTTP(S) server, directly or through a proxy, with bounds on time and size.
+"""HTTP(S) client for one server, directly or through a proxy, with limits on time and size.
 
-httpcore does the protocol. It is loaded beside the loop when the first question comes: 20 ms and 2 MiB that
-nobody pays who asks nothing. Certificates are judged as the system judges them (truststore): a company's own
-authority counts, and no list of ours grows old.
+httpcore implements the protocol. It takes 20 ms and 2 MiB, so it is imported in a thread with the first
+request. Certificates are checked by the system's rules (truststore): a company's own authority is accepted,
+and there is no list of ours that could become outdated.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from anyio import to_thread
 
 from kukuri_sidecar.errors import RelayUnavailable
 from kukuri_sidecar.net.tcp import connect_tcp
-from kukuri_sidecar.stand_ins import stand_ins
 from kukuri_sidecar.wire.addr import HostPort
 
 if TYPE_CHECKING:
@@ -27,29 +26,16 @@ if TYPE_CHECKING:
 
     import httpcore
 
-MAX_BODY_BYTES = 4_096  # ours: four times the largest pkarr packet; more is no answer of a relay
-MAX_CONNECTIONS = 8  # ours: to one server
-KEEP_ALIVE_S = 360.0  # iroh publishes every 5 min: the next time finds the connection open
-REUSE_PATIENCE_S = 2.0  # ours, for reading: a router may have forgotten a connection that was idle
-CONNECT_TIMEOUT_S = 5.0  # requirements.md L20
-
-
-class _Blocking:
-    """Stands where httpcore shows what blocks; we use the rest."""
-
-
-_BLOCKING = "ConnectionInterface ConnectionPool HTTP2Connection HTTP11Connection HTTPConnection HTTPProxy"
-_UNUSED: dict[str, dict[str, object]] = {
-    "certifi": {},  # default certificates, which we replace
-    "httpcore._api": dict.fromkeys(("request", "stream"), _Blocking),
-    "httpcore._sync": dict.fromkeys((*_BLOCKING.split(), "SOCKSProxy"), _Blocking),
-    "ssl": {"SSLContext": object},
-}
+MAX_BODY_BYTES = 4_096  # four times the largest pkarr packet; a relay never answers more
+MAX_CONNECTIONS = 8  # to one server
+KEEP_ALIVE_S = 360.0  # iroh publishes every 5 min: the next request finds the connection open
+REUSE_PATIENCE_S = 2.0  # for a GET on an idle connection, which a NAT may have forgotten
+CONNECT_TIMEOUT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class HttpAnswer:
-    """``headers`` have lower-case names."""
+    """Response of a server. ``headers`` have lower-case names."""
 
     status: int
     headers: dict[str, str]
@@ -57,10 +43,10 @@ class HttpAnswer:
 
 
 class HttpClient:
-    """One server; connections stay open between questions."""
+    """Client of one server; connections stay open between requests."""
 
     def __init__(self, url: str, proxy_url: str | None, max_body_bytes: int = MAX_BODY_BYTES) -> None:
-        """``url`` is http or https, with a path or not; ``proxy_url`` likewise without."""
+        """``url`` is http or https, with or without a path; ``proxy_url`` is the same without a path."""
         self._max_body_bytes = max_body_bytes
         self._url = url.rstrip("/")
         self._proxy_url = proxy_url
@@ -69,7 +55,10 @@ class HttpClient:
     async def request(
         self, method: str, path: str, body: bytes = b"", headers: Iterable[tuple[str, str]] = ()
     ) -> HttpAnswer:
-        """Return the answer, whatever its status. Raises RelayUnavailable; the time limit is the caller's."""
+        """Return the response, whatever its status.
+
+        Raises RelayUnavailable; the caller sets the time limit.
+        """
         if self._pool is None:
             loaded = await to_thread.run_sync(load_client, needs_tls(self._url, self._proxy_url))
             self._pool = self._pool or open_pool(*loaded, self._proxy_url)
@@ -82,7 +71,7 @@ class HttpClient:
                     try:
                         return await self._exchange(method, path, body, headers)
                     except reasons:
-                        pass  # it was closed just now, or long ago; both questions may be asked twice
+                        pass  # the idle connection was already closed; our requests can safely be repeated
                 await self.close()
             return await self._exchange(method, path, body, headers)
         except (*reasons, httpcore.ProxyError, httpcore.UnsupportedProtocol) as exc:
@@ -90,7 +79,7 @@ class HttpClient:
             raise RelayUnavailable(f"{self._url}: {reason}", url=self._url, reason=reason) from exc
 
     async def close(self) -> None:
-        """Close the connections that nobody uses; the next question opens another."""
+        """Close idle connections; the next request opens a new one."""
         for connection in self._pool.connections if self._pool else ():
             if connection.is_idle():
                 await connection.aclose()
@@ -127,7 +116,7 @@ class HttpClient:
 def open_pool(
     backend: httpcore.AsyncNetworkBackend, context: ssl.SSLContext | None, proxy_url: str | None
 ) -> httpcore.AsyncConnectionPool:
-    """Return connections with what ``load_client`` has loaded, through the proxy if there is one."""
+    """Return a connection pool with what ``load_client`` has loaded, through the proxy if there is one."""
     import httpcore
 
     proxy = None
@@ -148,16 +137,15 @@ def open_pool(
 
 
 def needs_tls(url: str, proxy_url: str | None) -> bool:
-    """Say whether anything on the way is encrypted."""
+    """Return whether the server or the proxy uses TLS."""
     return any(one.startswith("https:") for one in (url, proxy_url or ""))
 
 
 @cache
 def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import what asking needs and read the system's certificates; once, in a thread.
+    """Import what requests need, and read the system's certificates; once, in a thread."""
+    import httpcore
 
-    Without TLS OpenSSL stays out, 5 MiB.
-    """
     context = None
     if with_tls:
         import ssl
@@ -165,15 +153,9 @@ def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLCo
         import truststore
 
         context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    with stand_ins(_UNUSED):
-        import httpcore
-        from anyio.streams import tls  # httpcore asks every stream whether it is one of these
-        from httpcore._backends import anyio as streams
-    if with_tls:
-        vars(streams)["ssl"] = vars(tls)["ssl"] = ssl  # when they were loaded without
 
     class Backend(httpcore.AnyIOBackend):
-        """Looks names up in our threads."""
+        """Resolves names in our own threads."""
 
         async def connect_tcp(
             self,
@@ -183,7 +165,7 @@ def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLCo
             *_: Any,
             **__: Any,
         ) -> httpcore.AsyncNetworkStream:
-            """Connect; ConnectTimeout or ConnectError."""
+            """Connect; raises ConnectTimeout or ConnectError."""
             from httpcore._backends.anyio import AnyIOStream
 
             try:

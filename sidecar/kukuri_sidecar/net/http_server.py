@@ -1,6 +1,6 @@
-"""Answers HTTP/1.1 on one port: small bodies, plain text. TLS is a reverse proxy's business.
+"""HTTP/1.1 server on one port, for small plain bodies. TLS is left to a reverse proxy.
 
-h11 keeps the rules of the protocol; this module keeps the bounds.
+h11 implements the protocol; this module enforces the limits.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from kukuri_sidecar.wire.http_date import encode_http_date
 
 _log = logging.getLogger(__name__)
 
-MAX_CONNECTIONS = 512  # ours; a connection costs 20 KiB, a further one is closed at once
-MAX_HEADER_BYTES = 8_192  # ours, as most servers
-IDLE_S = 75.0  # as nginx: between two questions
-REQUEST_S = 10.0  # ours: for one to come in, and for its answer to leave
+MAX_CONNECTIONS = 512  # a connection takes 20 KiB; further ones are closed at once
+MAX_HEADER_BYTES = 8_192  # as most servers
+IDLE_S = 75.0  # as nginx: between two requests
+REQUEST_S = 10.0  # for a request to arrive, and for its response to be sent
 READ_BYTES = 4_096
 
 
@@ -32,7 +32,7 @@ TakeOver = Callable[[SocketStream, bytes], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """``headers`` have lower-case names; ``host`` is the asker's IP address."""
+    """A request. ``headers`` have lower-case names; ``host`` is the client's IP address."""
 
     method: str
     target: str
@@ -43,20 +43,23 @@ class HttpRequest:
 
 @dataclass(frozen=True, slots=True)
 class HttpReply:
-    """What to answer; the size of the body is added."""
+    """A response; its Content-Length is added."""
 
     status: int
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
     take_over: TakeOver | None = None
-    """With status 101: whose the stream is from now on, with what was read already. It ends with the call."""
+    """With status 101: takes over the stream and the data read so far.
+
+    The stream is closed when it returns.
+    """
 
 
 Handler = Callable[[HttpRequest], Awaitable[HttpReply]]
 
 
 class HttpServer:
-    """One listening socket."""
+    """HTTP server on one listening socket."""
 
     def __init__(
         self,
@@ -74,7 +77,7 @@ class HttpServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Return where we listen; ``run`` comes next. OSError when the address is taken or not ours."""
+        """Bind and return the address; call ``run`` next. OSError when the address is taken or not ours."""
         self._listener = await anyio.create_tcp_listener(
             local_host=self._bind.host, local_port=self._bind.port
         )
@@ -93,8 +96,8 @@ class HttpServer:
             try:
                 await self._talk(stream)
             except (TimeoutError, anyio.BrokenResourceError, anyio.ClosedResourceError):
-                pass  # whoever asked is gone, or asks too slowly
-            except Exception:  # one that breaks us must not end the others
+                pass  # the client is gone or too slow
+            except Exception:  # an error in one connection must not end the others
                 _log.exception("a connection failed")
             finally:
                 self._connections -= 1
@@ -179,5 +182,5 @@ async def _send(
 
 
 def _encoded(headers: dict[str, str]) -> list[tuple[bytes, bytes]]:
-    """Return what h11 would make of text if it were all ASCII; some echo what they were asked."""
+    """Encode headers as Latin-1: h11 accepts only ASCII in text, but some responses echo their request."""
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()]

@@ -1,8 +1,9 @@
-"""Which IP addresses this machine has right now, and on which links."""
+"""IP addresses of this machine and the links that they belong to."""
 
 from __future__ import annotations
 
 import ipaddress
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -15,14 +16,17 @@ Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A network interface and its unicast addresses with their networks."""
+    """A network interface and its unicast addresses with their networks.
+
+    Its name is the one that users know: ``eth0``, ``Wi-Fi``.
+    """
 
     name: str
     index: int
     addresses: tuple[Interface, ...]
 
     def reaches(self, host: str) -> bool:
-        """Say whether an IP address (a scope is ignored) is on this link."""
+        """Return whether an IP address is on this link; its scope is ignored."""
         ip = ipaddress.ip_address(host.partition("%")[0])
         return any(ip in address.network for address in self.addresses)
 
@@ -30,27 +34,31 @@ class Link:
 def links() -> tuple[Link, ...]:
     """Return every interface that has an address, loopback included, by index.
 
-    Costs well under a millisecond (getifaddrs). Empty when the machine will not say.
+    Takes well under a millisecond (getifaddrs). Empty when the system does not tell.
     """
-    import ifaddr  # not needed before the node runs
+    if sys.platform == "win32":
+        from kukuri_sidecar.net import ip_helper
 
-    try:
-        adapters = list(ifaddr.get_adapters())
-    except OSError:  # some sandboxes forbid it
-        return ()
-    found = (
-        Link(adapter.name, adapter.index or 0, tuple(map(_interface, adapter.ips)))
-        for adapter in adapters
-        if adapter.ips
+        found = ip_helper.links()
+    else:
+        import ifaddr  # not needed before the node runs
+
+        try:
+            found = [(one.name, one.index or 0, list(map(_text, one.ips))) for one in ifaddr.get_adapters()]
+        except OSError:  # some sandboxes forbid it
+            return ()
+    links = (
+        Link(name, index, tuple(map(ipaddress.ip_interface, texts))) for name, index, texts in found if texts
     )
-    return tuple(sorted(found, key=lambda link: link.index))
+    return tuple(sorted(links, key=lambda link: link.index))
 
 
 def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
     """Return the unicast addresses that others can dial, IPv4 first: no loopback, nothing link-local.
 
-    IPv4 link-local ones count when there are no others: two machines on one cable (as iroh does). An IPv6
-    address that shows the hardware's serial number is left out when the same network has another one for us.
+    If there are no others, link-local IPv4 addresses count, as in iroh: two machines on one cable have only
+    those. An IPv6 address that reveals the MAC address is left out when we have another one in the same
+    network.
     """
     ips = {address.ip for link in links for address in link.addresses}
     ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}
@@ -61,7 +69,7 @@ def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
 
 
 def _shows_hardware(ip: bytes) -> bool:
-    """Say whether the second half of an IPv6 address is made of a MAC address (RFC 4291 appendix A)."""
+    """Return whether the second half of an IPv6 address is made of a MAC address (RFC 4291 appendix A)."""
     return ip[11:13] == b"\xff\xfe"
 
 
@@ -70,6 +78,6 @@ def local_addresses() -> tuple[str, ...]:
     return usable_addresses(links())
 
 
-def _interface(ip: ifaddr.IP) -> Interface:
-    text = ip.ip if isinstance(ip.ip, str) else ip.ip[0]
-    return ipaddress.ip_interface(f"{text.partition('%')[0]}/{ip.network_prefix}")
+def _text(ip: ifaddr.IP) -> str:
+    host = ip.ip if isinstance(ip.ip, str) else ip.ip[0]
+    return f"{host.partition('%')[0]}/{ip.network_prefix}"

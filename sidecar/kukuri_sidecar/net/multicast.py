@@ -1,11 +1,14 @@
-"""The mDNS groups on every link: a socket per link and address family, beside whoever else answers mDNS.
+"""mDNS multicast: a socket per link and address family, beside other mDNS responders on this machine.
 
-Each socket is bound to its group, where the system allows it, and joins it on its link only. So it never
-takes the unicast answers that belong to another responder on port 5353, and what arrives is from the link.
+Each socket joins its group on its own link only, so all that it receives comes from there. On Linux it is
+also bound to the group, and so never takes unicast answers that belong to another responder on port 5353.
+Other systems do not allow that: macOS sends nothing from such a socket (XNU's udp_output and ip6_output), and
+Windows cannot bind one.
 """
 
 from __future__ import annotations
 
+import errno
 import logging
 import socket
 import struct
@@ -15,36 +18,40 @@ from collections.abc import Callable, Iterable
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
+from kukuri_sidecar.net.bind_error import bind_error
 from kukuri_sidecar.net.interfaces import Link
 
 PORT = 5353  # RFC 6762 section 3
 GROUPS = {socket.AF_INET: "224.0.0.251", socket.AF_INET6: "ff02::fb"}
-HOPS = 255  # RFC 6762 section 11: proves to strict listeners that a message is from their own link
-MAX_LINKS = 16  # ours: a host of containers has hundreds, with nobody to meet there
+HOPS = 255  # RFC 6762 section 11: proves to strict receivers that a message is from their own link
+MAX_LINKS = 16  # a host of containers has hundreds of links, with no peers to find there
 MAX_MESSAGE_BYTES = 9_000  # RFC 6762 section 17
 BATCH = 64
 
-_IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29  # linux/in.h, in6.h: off, a socket hears its own groups only
+# linux/in.h, in6.h: if off, a socket receives its own groups only.
+_IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
 _is_linux = sys.platform == "linux"
+_binds_group = _is_linux
 _log = logging.getLogger(__name__)
 
 
 class GroupSocket:
-    """One group on one link."""
+    """One multicast group on one link."""
 
     def __init__(self, link: Link, family: socket.AddressFamily) -> None:
-        """Join at once; OSError when the link cannot, or another program has the port for itself."""
+        """Join the group; OSError when the link cannot, or another program has reserved the port."""
         self.link = link
         self.family = family
+        self.refusal: int | None = None  # error number of the last ``send``, None if it worked
         self._group = (
             (GROUPS[family], PORT) if family == socket.AF_INET else (GROUPS[family], PORT, 0, link.index)
         )
         self._socket = socket.socket(family, socket.SOCK_DGRAM)
         try:
             self._set_up()
-        except OSError:
+        except OSError as exc:
             self._socket.close()
-            raise
+            raise bind_error(exc, link.name) from exc
 
     def _set_up(self) -> None:
         udp, link = self._socket, self.link
@@ -54,7 +61,7 @@ class GroupSocket:
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if self.family == socket.AF_INET:
             own = next(one.ip.packed for one in link.addresses if one.version == 4)
-            udp.bind(("" if sys.platform == "win32" else self._group[0], PORT))
+            udp.bind((self._group[0] if _binds_group else "", PORT))
             udp.setsockopt(
                 socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton(self._group[0]) + own
             )
@@ -66,7 +73,7 @@ class GroupSocket:
             return
         group = socket.inet_pton(socket.AF_INET6, self._group[0])
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        udp.bind(("::", PORT) if sys.platform == "win32" else self._group)
+        udp.bind(self._group if _binds_group else ("::", PORT))
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group + struct.pack("@I", link.index))
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, link.index)
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, HOPS)
@@ -75,7 +82,7 @@ class GroupSocket:
             udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
 
     async def run(self, received: Callable[[bytes, str], None]) -> None:
-        """Tell every datagram from the link with its sender's IP address, until closed or cancelled."""
+        """Pass every datagram from the link, with its sender's IP address, to ``received``, until closed."""
         while self._socket.fileno() >= 0:
             try:
                 await anyio.wait_readable(self._socket)
@@ -86,17 +93,19 @@ class GroupSocket:
                     data, address = self._socket.recvfrom(MAX_MESSAGE_BYTES)
                 except (BlockingIOError, InterruptedError):
                     break
-                except OSError:  # about a datagram that we sent
+                except OSError:  # concerns a datagram that we sent
                     continue
                 if self.link.reaches(address[0]):
                     received(data, address[0].partition("%")[0])
 
     def send(self, data: bytes) -> bool:
-        """Send to everybody on the link; say whether it left. Never blocks."""
+        """Send to the group on this link; return whether it was sent. Never blocks."""
         try:
             self._socket.sendto(data, self._group)
-        except OSError:  # the link is down, or has no route for groups
+        except OSError as exc:  # the link is down, or has no route for multicast
+            self.refusal = exc.errno
             return False
+        self.refusal = None
         return True
 
     def close(self) -> None:
@@ -106,24 +115,24 @@ class GroupSocket:
 
 
 class Multicast:
-    """The sockets of all links that ``follow`` was told of."""
+    """The multicast sockets of all links that were passed to ``follow``."""
 
     def __init__(self, received: Callable[[bytes, str], None]) -> None:
-        """``received`` takes each datagram from our own links, ours included, and its sender's IP address."""
+        """``received`` gets each datagram from our links, our own included, and its sender's IP address."""
         self._received = received
         self._tasks: TaskGroup | None = None
         self._sockets: list[GroupSocket] = []
-        self.last_error: OSError | None = None  # of the latest ``follow``
+        self.last_error: OSError | None = None  # from the latest ``follow``
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Listen until cancelled. What ``follow`` opened can still send; ``close`` it afterwards."""
+        """Listen until cancelled. The sockets can still send afterwards, until ``close``."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             task_status.started()
             await anyio.sleep_forever()
 
     def follow(self, links: Iterable[Link]) -> bool:
-        """Be on these links and no others; say whether any is new. While ``run`` runs."""
+        """Use these links and no others; return whether any is new. ``run`` must be running."""
         assert self._tasks is not None  # noqa: S101 - run() comes first
         wanted = {
             (link, family)
@@ -151,17 +160,26 @@ class Multicast:
         return is_new
 
     def send(self, data: bytes, is_ipv6: bool | None) -> int:
-        """Send on every link, in one address family or (None) in both; return on how many links it left."""
+        """Send on every link, in one address family or (None) in both; return how many links sent it."""
         chosen = (udp for udp in self._sockets if is_ipv6 in (None, udp.family == socket.AF_INET6))
         return len({udp.link for udp in chosen if udp.send(data)})
 
+    @property
+    def is_forbidden(self) -> bool:
+        """Return whether macOS denies this app access to the local network.
+
+        Then sending fails with "no route to host" (XNU's udp_output), which a group on a link of ours never
+        causes otherwise.
+        """
+        return sys.platform == "darwin" and any(udp.refusal == errno.EHOSTUNREACH for udp in self._sockets)
+
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         return {"local_links": (len(self.links), MAX_LINKS)}
 
     @property
     def links(self) -> tuple[Link, ...]:
-        """The links that we are on."""
+        """The links in use."""
         return tuple(dict.fromkeys(udp.link for udp in self._sockets))
 
     def close(self) -> None:

@@ -1,7 +1,6 @@
-"""Which DNS servers the system asks. Read anew for each look-up: a laptop changes them with every network.
+"""The system's DNS servers, read again for each lookup: a laptop changes them with every network.
 
-On Windows dnspython knows where they stand. Elsewhere its resolver would cost 80 ms and 6.6 MiB for what a
-few lines do.
+dnspython's resolver would cost 80 ms and 6.6 MiB for what a few lines do.
 """
 
 from __future__ import annotations
@@ -17,14 +16,11 @@ RESOLV_CONF = Path("/etc/resolv.conf")
 
 
 def system_servers() -> tuple[Address, ...]:
-    """Return up to three servers in the system's order. Blocks on the disk or the registry."""
+    """Return up to three servers in the system's order. Reads a file, and so may block."""
     if sys.platform == "win32":
-        from kukuri_sidecar.stand_ins import stand_ins
+        from kukuri_sidecar.net.ip_helper import dns_servers
 
-        with stand_ins({"importlib.metadata": {}}):  # would tell whether optional packages are there
-            from dns.win32util import get_dns_info
-
-        hosts = [str(server) for server in get_dns_info().nameservers]
+        hosts = dns_servers()
     else:
         try:
             hosts = name_servers(RESOLV_CONF.read_text(errors="replace"))

@@ -1,6 +1,6 @@
-"""Notices that this machine is somewhere else: other addresses, another default route, or a long sleep.
+"""Detects network changes: other addresses, another default route, or a long sleep of the machine.
 
-Linux tells (rtnetlink); elsewhere, and where a sandbox forbids it, we look every few seconds.
+Linux reports them (rtnetlink). Elsewhere, and in sandboxes that forbid it, we check every few seconds.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from enum import StrEnum
 import anyio
 
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.net.gateway import find_gateway
 
-SETTLE_S = 0.25  # changes come in bursts: an address goes, another one comes, then the route
-TICK_S = 5.0  # how often we look at the clock, and at the addresses where nobody tells
-SLEPT_S = 10.0  # trust.md R3: later than that means suspended, not busy
+SETTLE_S = 0.25  # changes come in bursts: one address is removed, another one added, then the route
+TICK_S = 5.0  # how often we check the clock and, without rtnetlink, the addresses and the gateway
+SLEPT_S = 10.0  # a wake-up that is later than this means a suspended machine, not a busy one
 
 _GROUPS = 0x10 | 0x40 | 0x100 | 0x400  # RTMGRP_ IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR, IPV6_ROUTE
 _BUFFER_BYTES = 65_536
@@ -32,15 +33,15 @@ _RTA_INTERFACE, _RTA_GATEWAY, _RTA_METRIC = 4, 5, 6
 
 
 class Change(StrEnum):
-    """What was noticed."""
+    """What has changed."""
 
-    ADDRESSES = "addresses"  # perhaps: whoever hears it looks
+    ADDRESSES = "addresses"  # possibly: the receiver has to compare them
     ROUTE = "route"
     SLEPT = "slept"
 
 
 async def watch(changed: Callable[[Change], None], wall_ms: WallMs) -> None:
-    """Call ``changed`` whenever something may be different, until cancelled."""
+    """Call ``changed`` whenever something may have changed, until cancelled."""
     kernel = _open_netlink()
     try:
         async with anyio.create_task_group() as tasks:
@@ -53,15 +54,19 @@ async def watch(changed: Callable[[Change], None], wall_ms: WallMs) -> None:
 
 
 async def _tick(changed: Callable[[Change], None], wall_ms: WallMs, *, looks: bool) -> None:
-    """Notice by the wall clock when much more time went by than we waited."""
-    before = wall_ms()
+    """Detect a suspend: the wall clock advanced by much more than we slept.
+
+    With ``looks``, check the gateway too.
+    """
+    before, gateway = wall_ms(), find_gateway() if looks else None
     while True:
         await anyio.sleep(TICK_S)
         now = wall_ms()
         if now - before >= 1000 * (TICK_S + SLEPT_S):
             changed(Change.SLEPT)
         elif looks:
-            changed(Change.ADDRESSES)
+            last, gateway = gateway, find_gateway()
+            changed(Change.ADDRESSES if gateway == last else Change.ROUTE)
         before = now
 
 
@@ -83,13 +88,13 @@ def _drain(kernel: socket.socket, routes: DefaultRoutes) -> set[Change]:
             changes |= routes.read(kernel.recv(_BUFFER_BYTES))
         except BlockingIOError:
             break
-        except OSError:  # ENOBUFS: some were lost
+        except OSError:  # ENOBUFS: some messages were lost
             changes.add(Change.ROUTE)
     return changes
 
 
 def _open_netlink() -> socket.socket | None:
-    """Subscribe to changes, and ask for the routes of now."""
+    """Subscribe to changes, and request the present routes."""
     if sys.platform != "linux":
         return None
     try:
@@ -108,14 +113,14 @@ def _open_netlink() -> socket.socket | None:
 
 
 class DefaultRoutes:
-    """The default routes, as rtnetlink's messages tell them; changes are what differs from the first dump."""
+    """The default routes, as reported by rtnetlink. The first dump is the baseline, not a change."""
 
     def __init__(self) -> None:
-        self._gateways: dict[tuple[int, ...], bytes] = {}  # by family, interface and metric
+        self._gateways: dict[tuple[int, ...], bytes] = {}  # (family, interface, metric) -> gateway
         self._is_complete = False
 
     def read(self, data: bytes) -> set[Change]:
-        """Take what one ``recv`` returned; say what it changes."""
+        """Process the data of one ``recv``; return what it changes."""
         changes: set[Change] = set()
         for type_, body in _messages(data):
             if type_ == _DONE:

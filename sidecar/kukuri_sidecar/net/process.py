@@ -1,24 +1,24 @@
-"""What this process takes of the machine, as far as the standard library knows."""
+"""Memory, CPU time and open files of this process, as far as the standard library tells."""
 
 from __future__ import annotations
 
 import os
-import sys
 import time
 
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE") if hasattr(os, "sysconf") else 0
 
 
 def rss_bytes() -> int | None:
-    """Return the resident memory; None except on Linux, where /proc knows it and no disk is touched."""
-    if sys.platform != "linux":
+    """Return the resident memory; None without /proc, as on other systems and in some sandboxes."""
+    try:
+        with open("/proc/self/statm", "rb") as file:
+            return int(file.read().split()[1]) * _PAGE_BYTES
+    except OSError:
         return None
-    with open("/proc/self/statm", "rb") as file:
-        return int(file.read().split()[1]) * _PAGE_BYTES
 
 
 def cpu_ms() -> int:
-    """Return the processor time of all threads."""
+    """Return the CPU time of all threads."""
     return time.process_time_ns() // 1_000_000
 
 

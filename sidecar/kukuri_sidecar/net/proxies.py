@@ -1,4 +1,4 @@
-"""Which HTTP proxy leads to a URL: the configured one, else what the usual environment variables say."""
+"""Selection of the HTTP proxy for a URL: the configured one, or by the usual environment variables."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _PORTS = {"http": 80, "https": 443}
 
 
 def is_proxy_url(text: str) -> bool:
-    """Say whether ``text`` names a proxy that we can use: ``http://`` or ``https://``, host, perhaps port."""
+    """Return whether ``text`` is a proxy URL that we support: http or https, with a host, perhaps a port."""
     try:
         parts = urlsplit(text)
         return parts.scheme in _PORTS and bool(parts.hostname) and parts.port != 0
@@ -20,11 +20,11 @@ def is_proxy_url(text: str) -> bool:
 
 
 def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> str | None:
-    """Return the proxy's URL, None for the direct way.
+    """Return the proxy's URL, None for a direct connection.
 
-    ``configured`` holds for everything. The environment's (``https_proxy``, ``http_proxy``, ``all_proxy``,
-    also in upper case) spares this machine and what ``no_proxy`` lists; kinds that we cannot use are ignored.
-    To a URL that nobody can read, as a stranger may have sent it, leads none.
+    ``configured`` applies to every URL. The environment's proxy (``https_proxy``, ``http_proxy``,
+    ``all_proxy``, also in upper case) does not apply to this machine and to what ``no_proxy`` lists;
+    unsupported kinds are ignored. An invalid URL, which an unknown peer may have sent, has no proxy.
     """
     if configured is not None:
         return configured

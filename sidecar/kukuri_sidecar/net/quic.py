@@ -1,8 +1,8 @@
-"""QUIC on our UDP sockets: dial, accept, and one user per connection who is called synchronously.
+"""QUIC endpoint on our UDP sockets: dials and accepts, and calls each connection's user synchronously.
 
-Everything a user does while it is called leaves together, one transmit per connection; what anybody writes at
-other times leaves at the end of the loop pass, or with the next beat (proto/quic/beat.py). Runs on asyncio
-and on trio.
+Everything that a user sends while it is called leaves together, with one transmit per connection. Data sent
+at other times leaves at the end of the loop pass, or with the next batch (proto/quic/send_batcher.py). Runs
+on asyncio and on trio.
 """
 
 from __future__ import annotations
@@ -23,15 +23,14 @@ from kukuri_sidecar.errors import (
     SidecarError,
     UdpBlocked,
 )
-from kukuri_sidecar.net.alarm import Alarm
-from kukuri_sidecar.net.carriers import Carriers
 from kukuri_sidecar.net.connection import NOBODY, Connection, ConnectionUser
+from kukuri_sidecar.net.datagram_transports import DatagramTransports
+from kukuri_sidecar.net.movable_timer import MovableTimer
 from kukuri_sidecar.net.relay_paths import RelayPaths
 from kukuri_sidecar.net.udp import FORBIDS_FRAGMENTS, Datagram, UdpCounters, UdpSockets
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import Kind, classify
 from kukuri_sidecar.proto.latencies import Latencies
-from kukuri_sidecar.proto.quic.beat import Beat
 from kukuri_sidecar.proto.quic.connection import ConnectionCore, Phase
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.endpoint import EndpointCore
@@ -50,6 +49,7 @@ from kukuri_sidecar.proto.quic.events import (
     StreamStopped,
 )
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.send_batcher import SendBatcher
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
@@ -70,12 +70,13 @@ __all__ = [
 ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104  every interface: that is what a peer is for
 
 
-STALL_S = 0.2  # architecture.md section 7: a lag of our own beyond which peers get the benefit of the doubt
+# A timer this late means that our process stalled: read what peers have sent before judging them.
+STALL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class QuicConfig:
-    """Where to bind (port 0: any free one) and within which limits to work."""
+    """Addresses to bind (port 0: any free one) and limits to observe."""
 
     bind_v4: SocketAddr | None = ANY_V4
     bind_v6: SocketAddr | None = None
@@ -83,18 +84,18 @@ class QuicConfig:
 
 
 class DialCounters:
-    """What became of dials: each led to a connection, failed, was cancelled or goes on."""
+    """Results of dials: each one led to a connection, failed, was cancelled or is in progress."""
 
     __slots__ = ("attempts", "failures", "last_error", "successes")
 
     def __init__(self) -> None:
         self.attempts = 0
-        self.successes = Latencies()  # from the first packet to the connection
+        self.successes = Latencies()  # time from the first packet to the established connection
         self.failures: dict[str, int] = {}  # by error kind
         self.last_error: str | None = None
 
     def failed(self, kind: str) -> None:
-        """Count a dial that led to nothing."""
+        """Count a dial that led to no connection."""
         self.failures[kind] = self.failures.get(kind, 0) + 1
         self.last_error = kind
 
@@ -127,10 +128,11 @@ class QuicEndpoint:
         moved: Callable[[Connection], None] = lambda _: None,
         noted: Callable[[Connection, bytes], None] = lambda *_: None,
     ) -> None:
-        """``accept`` names the user of an inbound connection, or None to refuse it.
+        """``accept`` returns the user of an inbound connection, or None to refuse it.
 
-        ``relays`` carries datagrams to the addresses that it has given out, and hands us theirs. ``moved``
-        hears of peers whose address has changed, ``noted`` what they say beside the streams.
+        ``relays`` carries datagrams to the virtual addresses that it has assigned; those it receives must be
+        passed to ``relayed``. ``moved`` is called when a peer's address has changed, ``noted`` with each note
+        of a peer.
 
         ``other_datagrams`` gets what is not QUIC (``demux.classify``); without it such datagrams are dropped.
         """
@@ -138,19 +140,19 @@ class QuicEndpoint:
         self._config = config
         self._accept = accept
         self._other_datagrams = other_datagrams
-        self._carriers = Carriers(relays, self._on_batch)
+        self._carriers = DatagramTransports(relays, self._on_batch)
         self._moved = moved
         self._noted = noted
         self._core = EndpointCore(secret, alpns=alpns, limits=_feasible(config.limits), rng=rng)
         self._connections: dict[ConnectionCore, Connection] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
-        self._work = anyio.Event()  # set: the flusher has something to do
-        self._alarm = Alarm()
-        self._beat = Beat()
+        self._work = anyio.Event()  # set when ``_flush_loop`` has something to do
+        self._alarm = MovableTimer()
+        self._beat = SendBatcher()
         self._is_pumping = False
         self._is_closing = False
 
-    # --- For everybody -------------------------------------------------------------------------------------
+    # --- public interface ----------------------------------------------------------------------------------
 
     @property
     def bound(self) -> tuple[SocketAddr, ...]:
@@ -164,16 +166,16 @@ class QuicEndpoint:
 
     @property
     def counters(self) -> QuicCounters:
-        """What happened on the QUIC side."""
+        """Counters of the QUIC protocol."""
         return self._core.counters
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         return self._core.fill()
 
     @property
     def udp_counters(self) -> UdpCounters:
-        """What happened on the sockets."""
+        """Counters of the sockets."""
         return self._carriers.counters
 
     def carried(self) -> tuple[int, int]:
@@ -181,7 +183,7 @@ class QuicEndpoint:
         return self._carriers.carried()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Bind and serve until cancelled, then close all connections politely. OSError when binding fails."""
+        """Bind and serve until cancelled, then close all connections. OSError when binding fails."""
         self._carriers.sockets = UdpSockets(self._config.bind_v4, self._config.bind_v6)
         try:
             async with anyio.create_task_group() as group:
@@ -191,28 +193,30 @@ class QuicEndpoint:
                 task_status.started()
         finally:
             self._shut_down(0, "shutting down")
-            self._carriers.sockets.close()  # others than at the start, when we moved
+            self._carriers.sockets.close()  # not those from the start, if ``move`` replaced them
 
     def configure(self, limits: QuicLimits) -> None:
-        """Work within other limits from now on; see ``EndpointCore.configure``."""
+        """Apply other limits; see ``EndpointCore.configure``."""
         self._core.configure(_feasible(limits))
         self.wake()
 
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
-        """Bind other addresses for ``move``; OSError when that fails. Close them if they are not used.
+        """Bind other addresses for ``move``; OSError when that fails.
 
-        ``anew``: another port wherever any port will do.
+        Unused ones must be passed to ``release``. ``anew``: take another port wherever the port was not
+        requested.
         """
         return UdpSockets(v4, v6, self._running(), anew=anew)
 
     def release(self, sockets: UdpSockets) -> None:
-        """Close what ``bind`` has bound in vain."""
+        """Close sockets that ``bind`` has bound and that are not used."""
         sockets.close(but=self._carriers.sockets)
 
     def move(self, sockets: UdpSockets) -> bool:
-        """Use the ``sockets`` from now on and close those that are not among them; say if there are others.
+        """Use ``sockets`` from now on, and close ours that are not among them; return whether any differ.
 
-        Whom we dialled follows us; who dialled us cannot (RFC 9000 section 9), and hears a goodbye.
+        A peer that we dialled follows us to the new address. One that dialled us cannot (RFC 9000 section 9),
+        so we close its connection.
         """
         gone = self._carriers.gone(sockets)
         if not gone and len(self._running().sockets) == len(sockets.sockets):
@@ -238,11 +242,11 @@ class QuicEndpoint:
     ) -> Connection:
         """Connect over all ``addresses`` at once; the first that proves to be ``endpoint_id`` wins.
 
-        With None whoever answers first is welcome: its id is what ``Connection.peer`` says then.
+        With None the first endpoint that answers is accepted; ``Connection.peer`` tells its id.
+
         Raises NoAddresses, DialTimeout, HandshakeFailed, IdentityMismatch, Refused, Offline, LimitReached, or
-        UdpBlocked when our own system forbids to send.
-        ``user_for`` names the connection's user the moment it lives, before this returns.
-        Cancelling ends the attempt, or closes the connection.
+        UdpBlocked when this machine forbids sending. ``user_for`` returns the connection's user as soon as it
+        is established, before this method returns. Cancelling ends the attempt, or closes the connection.
         """
         usable = self.usable(addresses)
         if not usable:
@@ -250,7 +254,7 @@ class QuicEndpoint:
                 raise Offline("no socket is bound")
             raise NoAddresses("no usable address of the peer is known", source_errors={})
         now, denied = anyio.current_time(), self.udp_counters.send_denied
-        self._pump(now)  # connections that were closed in this pass make room
+        self._pump(now)  # connections that were closed in this pass free their slots
         core = self._core.dial(endpoint_id, alpn, usable, now, now + timeout_s)
         dial = self._dials[core] = _Dial(user_for)
         self.dials.attempts += 1
@@ -273,7 +277,7 @@ class QuicEndpoint:
         return dial.connection
 
     def add_addresses(self, endpoint_id: EndpointId, addresses: Sequence[SocketAddr]) -> bool:
-        """Give more addresses to the dials of ``endpoint_id`` under way; say whether there are any."""
+        """Add addresses to the dials of ``endpoint_id`` in progress; return whether there are any."""
         usable = self.usable(addresses)
         dials = [core for core in self._dials if core.peer == endpoint_id]
         for core in dials:
@@ -282,53 +286,56 @@ class QuicEndpoint:
         return bool(dials)
 
     def usable(self, addresses: Iterable[SocketAddr]) -> list[SocketAddr]:
-        """Return the different addresses that our sockets and relays can reach."""
+        """Return the addresses that our sockets and relays can reach, without duplicates."""
         self._running()
         return [address for address in dict.fromkeys(addresses) if self._carriers.reaches(address)]
 
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
-        """Return what ``dial`` takes for a peer behind a relay, and connect there; None without relays."""
+        """Return the address by which ``dial`` reaches a peer behind a relay, and connect to the relay.
+
+        None without relays.
+        """
         relays = self._carriers.relays
         return relays.address(url, endpoint_id) if relays else None
 
     def is_answered(self, endpoint_id: EndpointId) -> bool:
-        """Say whether somebody answers a dial of ``endpoint_id`` that is under way."""
+        """Return whether any address has answered a dial of ``endpoint_id`` that is in progress."""
         return any(core.peer == endpoint_id and core.is_answered for core in self._dials)
 
     def ping_all(self) -> None:
-        """Let every peer hear from us now: our address may be another one (RFC 9000 section 9)."""
+        """Send a ping to every peer, because our address may have changed (RFC 9000 section 9)."""
         now = anyio.current_time()
         for core in self._connections:
             core.ping(now)
         self.wake()
 
     def send_datagrams(self, datagrams: Sequence[Datagram]) -> None:
-        """Send what another protocol has for the shared sockets; what cannot be sent is lost, as UDP may."""
+        """Send datagrams of another protocol on the shared sockets; those that cannot be sent are lost."""
         if self._carriers.sockets is not None:
             self._carriers.sockets.send(datagrams)
 
     def relayed(self, batch: list[Datagram]) -> None:
-        """Take what came through relays, with the senders' addresses as ``RelayPaths`` makes them."""
+        """Process datagrams that came through relays, with the virtual addresses of their senders."""
         now = anyio.current_time()
         self._core.receive(batch, now)
         self._pump(now)
 
     def close_relayed(self) -> None:
-        """End the connections that go through relays: there will be none."""
+        """Close the connections that go through relays, because relays are being disabled."""
         for connection in self.connections:
             if connection.path == "relay":
                 connection.close(0, "no relays any more")
         self._pump(anyio.current_time())
 
     async def close_all(self, code: int, reason: str, grace_s: float) -> None:
-        """Close every connection; wait up to ``grace_s`` until users were told and the frames handed out."""
+        """Close every connection; wait up to ``grace_s`` until users were told and the frames were sent."""
         with anyio.move_on_after(grace_s):
             for connection in self.connections:
                 connection.close(code, reason)
             while self._core.needs_transmit:
                 await checkpoint()
 
-    # --- The loop ------------------------------------------------------------------------------------------
+    # --- event loop ----------------------------------------------------------------------------------------
 
     def _running(self) -> UdpSockets:
         if self._is_closing:
@@ -336,7 +343,7 @@ class QuicEndpoint:
         return self._carriers.running()
 
     def wake(self) -> None:
-        """Send what is due at the end of this loop pass, or with the next beat."""
+        """Transmit at the end of this loop pass, or with the next batch."""
         if not self._is_pumping and not self._beat.is_on:
             self._work.set()
 
@@ -367,7 +374,7 @@ class QuicEndpoint:
         if is_beat and now < self._beat.at:
             return
         if is_beat or now >= self._alarm.at + STALL_S:
-            # We were late ourselves (busy, suspended): hear what the peers said before judging them.
+            # We were late ourselves (busy or suspended): process waiting datagrams before judging any peer.
             self._take(self._carriers.drain(), now)
         if now >= self._core.deadline():
             self._core.on_deadline(now)
@@ -376,7 +383,7 @@ class QuicEndpoint:
             self._carriers.hold(is_held=False)
 
     def _pump(self, now: float) -> None:
-        """Tell the users what happened and send what is due, until nothing is left of either."""
+        """Deliver events to the users and transmit, until nothing is left of either."""
         if self._is_pumping:
             return
         core = self._core
@@ -416,7 +423,7 @@ class QuicEndpoint:
                 case Closed():
                     del self._connections[core]
                     connection.user.closed(connection, event.lost)
-                    connection.user = NOBODY  # who knows it, too: a circle
+                    connection.user = NOBODY  # breaks a reference cycle
                 case Established() | DialFailed():
                     raise LocalProtocolError("an established connection cannot be established again")
         elif type(event) is Established:
@@ -453,7 +460,7 @@ class QuicEndpoint:
             core.close(code, reason)
         self._pump(anyio.current_time())
         for dial in dials.values():
-            dial.done.set()  # without an error of its own: ShuttingDown
+            dial.done.set()  # no error of its own: ``dial`` raises ShuttingDown
 
 
 def _feasible(limits: QuicLimits) -> QuicLimits:

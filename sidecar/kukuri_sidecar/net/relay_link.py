@@ -1,4 +1,4 @@
-"""One relay: connected as long as somebody needs it, again and again (iroh-wire.md section 4)."""
+"""Connection to one relay by iroh's relay protocol, re-established as long as the relay is needed."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL, encode_datagram
 
-MAX_WAITING = 512  # datagrams, as iroh's queue of a client; QUIC sends again what the oldest made room for
-MAX_AGE_S = 3.0  # iroh-relay: a datagram that waited longer helps nobody
-LEAST_PAUSE_S = 1.0  # ours: strangers name relays, and many dials at once must not become a flood there
-CONNECT_S = 10.0  # iroh-relay's client
+MAX_WAITING = 512  # datagrams, as the client queue of iroh; QUIC sends dropped ones again
+MAX_AGE_S = 3.0  # as iroh-relay: a datagram that has waited longer is useless
+LEAST_PAUSE_S = 1.0  # unknown peers can name relays, and many dials at once must not flood one
+CONNECT_S = 10.0  # as iroh-relay's client
 
 _log = logging.getLogger(__name__)
 
@@ -39,7 +39,10 @@ Receive = Callable[["RelayLink", list[tuple[bytes, EndpointId]]], None]
 
 
 class RelayLink:
-    """``run`` keeps it alive. ``changed`` is called when ``is_served`` or ``latency_s`` may be others."""
+    """Client of one relay; ``run`` keeps it connected.
+
+    ``changed`` is called when ``is_served`` or ``latency_s`` may have changed.
+    """
 
     def __init__(
         self,
@@ -52,14 +55,14 @@ class RelayLink:
         receive: Receive,
         changed: Callable[[RelayLink], None],
     ) -> None:
-        """``token`` is what the relay wants of its clients, if it does."""
+        """``token`` is sent to relays that require one from their clients."""
         self.url = url
         self.is_served = False
         self.latency_s: float | None = None
-        self.error: RelayUnavailable | None = None  # why the last connection ended or did not begin
+        self.error: RelayUnavailable | None = None  # why the last connection ended or failed
         self.used_at = anyio.current_time()
-        self.heard_at: float | None = None  # when the relay said anything the last time
-        self.is_down = False  # the last try came to nothing, and there was no other since
+        self.heard_at: float | None = None  # when the relay last sent anything
+        self.is_down = False  # the last attempt failed, and the next one has not begun
         self._tried_at = self.used_at
         self._secret = secret
         self._rng = rng
@@ -72,7 +75,7 @@ class RelayLink:
         self._hurry = anyio.Event()
 
     def send(self, peer: EndpointId, datagram: bytes) -> bool:
-        """Queue a datagram; False when the relay is known not to serve us now."""
+        """Queue a datagram; return False when the relay is known to be unavailable."""
         self.used_at = anyio.current_time()
         if self.is_down:
             return False
@@ -81,13 +84,13 @@ class RelayLink:
         return True
 
     def hurry(self) -> None:
-        """Try again now, as somebody needs the relay; not more often than every second."""
+        """Retry now, because the relay is needed; at most once a second."""
         if anyio.current_time() >= self._tried_at + LEAST_PAUSE_S:
             self.is_down = False
             self._hurry.set()
 
     async def run(self) -> None:
-        """Live until cancelled."""
+        """Connect, and reconnect, until cancelled."""
         failures = 0
         while True:
             self._tried_at = anyio.current_time()
@@ -130,13 +133,13 @@ class RelayLink:
             raise end
 
     def _address(self) -> str:
-        """Return where the relay answers. RelayUnavailable when a stranger has sent us a URL that is none."""
+        """Return the URL of the relay's WebSocket; RelayUnavailable if a peer has sent an invalid one."""
         try:
             parts = urlsplit(self.url)
-            host = (parts.hostname or "").rstrip(".")  # certificates know no final dot
+            host = (parts.hostname or "").rstrip(".")  # certificates contain no final dot
             port = "" if parts.port is None else f":{parts.port}"
             url = f"{parts.scheme}://{f'[{host}]' if ':' in host else host}{port}/relay"
-            urlsplit(url)  # what stood before an @ may have hidden half a bracket
+            urlsplit(url)  # user information before an @ may have hidden an unbalanced bracket
         except ValueError as exc:
             raise RelayUnavailable(f"{self.url}: {exc}", url=self.url, reason=str(exc)) from None
         return url
@@ -193,4 +196,4 @@ class RelayLink:
                 try:
                     await websocket.send(frames)
                 except WebSocketEnded:
-                    return  # the reader hears of it too
+                    return  # the reading task gets the same error

@@ -1,7 +1,7 @@
-"""Peers behind relays as addresses: QUIC sees one IPv6 address for each peer and relay, as in iroh.
+"""Virtual addresses for peers behind relays: QUIC sees one IPv6 address per peer and relay, as in iroh.
 
-The addresses are ours alone: UDP never sends to their network, a ULA of iroh's. A hash of the relay's URL and
-the start of the peer's id make them, so that forgetting one changes nothing.
+They are valid in this process only: their network is a ULA of iroh's, to which UDP never sends. Each one is
+made of a hash of the relay's URL and the start of the peer's id, so a forgotten one is computed again.
 """
 
 from __future__ import annotations
@@ -21,12 +21,13 @@ from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
-NETWORK = bytes.fromhex("fd15070a510b")  # iroh src/socket/mapped_addrs.rs; SocketAddr is canonical text
-PORT = 12_345  # the same; it means nothing
-MAX_LINKS = 16  # ours: relays connected at once; a TLS connection costs 100 KB
-OPENINGS_PER_S, OPENING_BURST = 0.5, 32  # ours: whoever names relays must not make a flood of us
-MAX_PATHS = 4_096  # ours: the least recently used is forgotten, and found again with the next datagram
-IDLE_S = 60.0  # iroh: a relay that is not our home is left after so long without a datagram
+NETWORK = bytes.fromhex("fd15070a510b")  # as iroh's src/socket/mapped_addrs.rs
+PORT = 12_345  # as iroh; it has no meaning
+MAX_LINKS = 16  # relays connected at once; a TLS connection takes 100 KB
+# Peers can name relays, and must not make us flood them with connections.
+OPENINGS_PER_S, OPENING_BURST = 0.5, 32
+MAX_PATHS = 4_096  # the least recently used is forgotten, and made again with the next datagram
+IDLE_S = 60.0  # as iroh: a relay other than our home relay is disconnected after this time without datagrams
 
 _log = logging.getLogger(__name__)
 
@@ -35,12 +36,12 @@ Datagram = tuple[bytes, Address]
 
 
 def is_relayed(address: Address) -> bool:
-    """Say whether an address stands for a peer behind a relay."""
+    """Return whether an address stands for a peer behind a relay."""
     return is_mapped(address[0])
 
 
 class RelayPaths:
-    """All relays that we are connected to. ``run`` first, then everything else."""
+    """The connections to all relays in use. ``run`` must be running before anything else is called."""
 
     def __init__(
         self,
@@ -52,10 +53,13 @@ class RelayPaths:
         token_for: Callable[[str], str | None],
         changed: Callable[[], None],
     ) -> None:
-        """``receive`` takes datagrams with their senders' addresses; ``changed``: a relay's state did."""
-        self.is_on = True  # off: no relay at all
+        """``receive`` gets datagrams with their senders' virtual addresses.
+
+        ``changed`` is called when the state of a relay has changed.
+        """
+        self.is_on = True  # False: no relay is used at all
         self.kept: Sequence[str] = ()  # relays that stay connected without traffic
-        self.bytes_sent = self.bytes_received = 0  # payloads, as UDP's
+        self.bytes_sent = self.bytes_received = 0  # payloads, as for UDP
         self._secret = secret
         self._rng = rng
         self._receive_batch = receive
@@ -69,7 +73,7 @@ class RelayPaths:
         self._tasks: TaskGroup | None = None
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Own the connections until cancelled."""
+        """Maintain the connections until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             task_status.started()
@@ -78,7 +82,7 @@ class RelayPaths:
                 self._leave_idle()
 
     def link(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay, a new one if need be; None when there are too many."""
+        """Return the connection to a relay, a new one if needed; None when there are too many."""
         link = self._links.get(url)
         if link is None:
             if self._tasks is None or not self.is_on:
@@ -103,63 +107,63 @@ class RelayPaths:
         return link
 
     def leave_all(self) -> None:
-        """Close every connection: other settings hold, or none is wanted any more."""
+        """Close every connection, because settings have changed or relays are no longer wanted."""
         for url in list(self._links):
             self._leave(url)
         self._paths.clear()
 
     def network_changed(self) -> None:
-        """Connections of another network are dead or will be: begin them anew."""
+        """Close all connections, which depend on the old network, and open those again that are kept."""
         for url in list(self._links):
             self._leave(url)
             if url in self.kept:
                 self.link(url)
 
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
-        """Return what stands for the peer behind the relay, and connect there; None when that cannot be."""
+        """Return the virtual address of a peer behind a relay and connect to the relay; None if it fails."""
         return self._address(url, peer) if self.link(url) else None
 
     def latency_s(self, url: str) -> float | None:
-        """Return the round trip to a relay that serves us and has been measured."""
+        """Return the measured round-trip time to a relay that serves us, otherwise None."""
         link = self._links.get(url)
         return link.latency_s if link and link.is_served else None
 
     @property
     def heard_at(self) -> float | None:
-        """When any relay that we are connected to said something the last time; monotonic seconds."""
+        """When any connected relay last sent anything, in monotonic seconds."""
         return max((link.heard_at for link in self._links.values() if link.heard_at), default=None)
 
     def is_failing(self, url: str) -> bool:
-        """Say whether the last connection to a relay came to nothing."""
+        """Return whether the last connection to a relay failed."""
         link = self._links.get(url)
         return link is not None and not link.is_served and link.error is not None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         return {"relays": (len(self._links), MAX_LINKS), "relay_paths": (len(self._paths), MAX_PATHS)}
 
     @property
     def urls(self) -> list[str]:
-        """The relays that we are connected to, or try to be."""
+        """The relays that we are connected to, or are connecting to."""
         return list(self._links)
 
     @property
     def is_used(self) -> bool:
-        """Say whether any address was given out."""
+        """Return whether any virtual address was assigned."""
         return bool(self._paths)
 
     def url_of(self, address: Address) -> str | None:
-        """Return the relay that an address of ours leads to."""
+        """Return the relay that a virtual address leads to."""
         path = self._paths.get(SocketAddr(*address))
         return path[0] if path else None
 
     def error_of(self, address: Address) -> RelayUnavailable | None:
-        """Return why the relay of an address does not serve us."""
+        """Return why the relay of a virtual address is unavailable."""
         link = self._links.get(self.url_of(address) or "")
         return link.error if link else None
 
     def send(self, datagrams: Sequence[Datagram]) -> list[Address]:
-        """Hand datagrams to their relays; return the addresses that lead nowhere now."""
+        """Pass datagrams to their relays; return the addresses that cannot be reached now."""
         lost = []
         for data, address in datagrams:
             path = self._paths.get(SocketAddr(*address))
@@ -171,7 +175,7 @@ class RelayPaths:
         return lost
 
     def link_in_use(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay, also one that was left while a peer still needs it."""
+        """Return the connection to a relay; open it again if it was closed while a peer still needs it."""
         return self._links.get(url) or self.link(url)
 
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
@@ -191,7 +195,7 @@ class RelayPaths:
         with scope:
             try:
                 await link.run()
-            except Exception:  # a supervisor: one relay is not the node
+            except Exception:  # an error with one relay must not end the node
                 _log.exception("relay %s is given up", link.url)
                 self._leave(link.url)
 
@@ -202,7 +206,7 @@ class RelayPaths:
                 self._leave(url)
 
     def _leave_one(self) -> bool:
-        """Make room: leave the relay that was used the longest ago, if one may be left."""
+        """Close the least recently used relay that is neither kept nor serving us; False if there is none."""
         others = [link for url, link in self._links.items() if url not in self.kept and not link.is_served]
         if not others:
             return False

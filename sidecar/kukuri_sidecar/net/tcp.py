@@ -1,4 +1,4 @@
-"""Connects to a host name by TCP, several addresses in a race (RFC 8305)."""
+"""TCP connections to a host name, with a race between its addresses (RFC 8305)."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ HEAD_START_S = 0.25  # RFC 8305 section 5, "Connection Attempt Delay"
 
 
 async def connect_tcp(host: HostPort) -> SocketStream:
-    """Return a connection to the first address that answers; the time limit is the caller's.
+    """Return a connection to the first address that answers; the caller sets the time limit.
 
-    When none does, the first is tried once more: TCP itself takes a second to notice that a packet was lost.
-    Raises OSError: the name does not resolve, or the last address's refusal.
+    If none does, the first one is tried again: TCP itself takes a second to notice that a packet was lost.
+    Raises OSError when the name does not resolve, or with the last address's error.
     """
     addresses = await resolve_host(host)
     connected: list[SocketStream] = []

@@ -1,4 +1,4 @@
-"""A UPnP router: found by asking the local network, then told by HTTP to let UDP in."""
+"""Port forwarding by a UPnP router: found by a search in the local network, then controlled by HTTP."""
 
 from __future__ import annotations
 
@@ -14,18 +14,19 @@ from kukuri_sidecar.net.http import HttpClient
 from kukuri_sidecar.wire import upnp
 from kukuri_sidecar.wire.addr import SocketAddr
 
-SEARCH_S = 1.5  # a search asks for answers within 1 s
-HTTP_S = 3.0  # ours: routers are slow, not that slow
-MAX_PORTS = 3  # ours: outer ports that are tried when others have taken them
-DESCRIPTION = "kukuri-sidecar"  # what the owner reads in the router's list
+SEARCH_S = 1.5  # the search asks for answers within 1 s
+HTTP_S = 3.0  # enough for a slow router
+MAX_PORTS = 3  # external ports to try while others are taken
+DESCRIPTION = "kukuri-sidecar"  # what the owner sees in the router's list
 
-_CONFLICT = (
-    "718"  # WANIPConnection:1 section 2.4.16; 725 means that it would map for ever, which we do not want
-)
+_CONFLICT = "718"  # WANIPConnection:1 section 2.4.16; 725 means permanent mappings only, which we do not want
 
 
 class RouterRefuses(Exception):
-    """The router will not, or answers nonsense or nothing; ``code`` is its own. Never leaves the driver."""
+    """The router refuses, or answers nonsense or nothing; ``code`` is its error code.
+
+    Never leaves the driver.
+    """
 
     def __init__(self, code: str) -> None:
         super().__init__(code)
@@ -33,7 +34,7 @@ class RouterRefuses(Exception):
 
 
 class UpnpRouter:
-    """``find`` one first."""
+    """A UPnP router that can map ports; create it by ``find``."""
 
     def __init__(self, services: Sequence[upnp.Service], own_host: str) -> None:
         self._services = services
@@ -41,7 +42,7 @@ class UpnpRouter:
 
     @classmethod
     async def find(cls, own_host: str, gateway: str) -> UpnpRouter:
-        """Ask the network of ``own_host``. Others than the gateway may answer too: nobody listens to them.
+        """Search the network of ``own_host`` for the router. Hosts other than ``gateway`` are ignored.
 
         Raises RouterRefuses when there is none.
         """
@@ -59,7 +60,10 @@ class UpnpRouter:
         return cls(services, own_host)
 
     async def open(self, port: int, lease_s: int, wanted_port: int) -> SocketAddr:
-        """Let UDP in to ``port`` of ours, or go on doing so; return where. Raises RouterRefuses."""
+        """Forward a UDP port to our ``port``, or renew that; return the external address.
+
+        Raises RouterRefuses.
+        """
         refusal = RouterRefuses("it has no address")
         for service in self._services:
             host = upnp.decode_host(await _call(service, "GetExternalIPAddress", {}))
@@ -78,7 +82,7 @@ class UpnpRouter:
         raise refusal
 
     async def close(self, outer_port: int) -> None:
-        """Shut the port again. Raises RouterRefuses."""
+        """Remove the port mapping. Raises RouterRefuses."""
         await _call(self._services[0], "DeletePortMapping", _port(outer_port))
 
     def _mapping(self, port: int, outer_port: int, lease_s: int) -> dict[str, str]:
@@ -97,7 +101,7 @@ def _port(outer_port: int) -> dict[str, str]:
 
 
 async def _search(own_host: str, gateway: str) -> str:
-    """Return where the gateway describes itself; waits for ever when it does not."""
+    """Return the URL of the gateway's description; waits for ever when it does not answer."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.setblocking(False)
         try:
@@ -118,7 +122,7 @@ async def _search(own_host: str, gateway: str) -> str:
 
 
 async def _call(service: upnp.Service, action: str, arguments: Mapping[str, str]) -> bytes:
-    """Return what comes back. Raises RouterRefuses."""
+    """Call a SOAP action and return the response. Raises RouterRefuses."""
     headers = [
         ("Content-Type", 'text/xml; charset="utf-8"'),
         ("SOAPAction", f'"{service.type}#{action}"'),
@@ -127,7 +131,7 @@ async def _call(service: upnp.Service, action: str, arguments: Mapping[str, str]
 
 
 async def _ask(method: str, url: str, body: bytes = b"", headers: Sequence[tuple[str, str]] = ()) -> bytes:
-    """Return the body of a good answer, on a connection of its own. Raises RouterRefuses."""
+    """Return the body of a successful response, on a new connection. Raises RouterRefuses."""
     parts = urlsplit(url)
     path = parts.path.lstrip("/") + (f"?{parts.query}" if parts.query else "")
     client = HttpClient(f"http://{parts.netloc}", None, upnp.MAX_DOCUMENT_BYTES)

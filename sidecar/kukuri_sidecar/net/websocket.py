@@ -1,6 +1,7 @@
-"""Binary WebSocket messages over a stream that has changed to them (RFC 6455). wsproto keeps the protocol.
+"""Binary WebSocket messages (RFC 6455) over a stream after its upgrade; wsproto implements the protocol.
 
-``connect`` asks a server, through a proxy if need be; a server of ours hands over its stream itself.
+``connect`` opens a WebSocket as a client, through a proxy if needed. Our servers create one from their own
+stream.
 """
 
 from __future__ import annotations
@@ -22,19 +23,20 @@ if TYPE_CHECKING:
     from wsproto.connection import Connection
 
 READ_BYTES = 65_536
-MAX_SMALL_FRAMES = 64  # ours, in one read: each costs 8 us, so 64 KiB of empty ones would take 0.3 s
-LEAST_FRAME_BYTES = 32  # as many more are taken as would be of this size; a datagram's frame has 50 at least
+MAX_SMALL_FRAMES = 64  # in one read: each takes 8 us, so 64 KiB of empty ones would take 0.3 s
+# A read may contain one more frame per this many bytes; a datagram's frame has at least 50.
+LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
-SEND_S = 5.0  # ours: what does not leave in this time never will
-CLOSE_S = 1.0  # ours: for the goodbye
+SEND_S = 5.0  # a write that takes longer will never succeed
+CLOSE_S = 1.0  # for the close frame
 
 
 class WebSocketEnded(Exception):
-    """The other side closed, vanished or broke the protocol. Never leaves the drivers."""
+    """The other side closed, vanished or violated the protocol. Never leaves the drivers."""
 
 
 class WebSocket:
-    """One reader and any number of writers."""
+    """A WebSocket for one reader and any number of writers."""
 
     def __init__(
         self,
@@ -45,7 +47,7 @@ class WebSocket:
         max_message_bytes: int,
         leftover: bytes = b"",
     ) -> None:
-        """``read`` returns nothing at the end; ``leftover`` was read behind the handshake."""
+        """``read`` returns no bytes at the end; ``leftover`` was read together with the handshake."""
         from wsproto.connection import Connection, ConnectionType
 
         kind = ConnectionType.CLIENT if is_client else ConnectionType.SERVER
@@ -55,13 +57,13 @@ class WebSocket:
         self._writing = anyio.Lock()
         self._max_message_bytes = max_message_bytes
         self._partial = bytearray()
-        self._end: WebSocketEnded | None = None  # said behind the last messages
+        self._end: WebSocketEnded | None = None  # raised after the last messages were returned
 
     async def receive(self) -> list[bytes]:
-        """Return the messages that came, at least one; WebSocketEnded when there will be none."""
+        """Return the messages that arrived, at least one; WebSocketEnded when there will be no more."""
         messages: list[bytes] = []
         while not messages:
-            if self._end is not None:  # wsproto would keep whatever else comes, and read none of it
+            if self._end is not None:  # wsproto would store further data without reading it
                 raise self._end
             data, self._leftover = self._leftover or await self._read(), b""
             if not data:
@@ -88,7 +90,7 @@ class WebSocket:
             raise WebSocketEnded("takes nothing any more")
 
     async def close(self) -> None:
-        """Say goodbye, without waiting for the other side's."""
+        """Send a close frame, without waiting for that of the other side."""
         from wsproto.events import CloseConnection
         from wsproto.utilities import LocalProtocolError
 
@@ -98,7 +100,7 @@ class WebSocket:
                 async with self._writing:
                     await self._write(data)
             except (LocalProtocolError, WebSocketEnded):
-                pass  # the other side was faster
+                pass  # the other side closed first
 
     def _take(self, data: bytes) -> tuple[list[bytes], bytes]:
         from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
@@ -196,7 +198,7 @@ async def connect(
 
 
 def _load(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import what a connection needs; 11 ms and 0.5 MiB beside those of httpcore, once, in a thread."""
+    """Import what a connection needs, in a thread; takes 11 ms and 0.5 MiB once, in addition to httpcore."""
     import wsproto  # noqa: F401
 
     return load_client(with_tls)

@@ -1,4 +1,4 @@
-"""Services composed into one node: identity, connections, topics.
+"""The node: peers, topics, discovery, rendezvous and the DHT, composed in ``node.node``.
 
-Knows values and tasks; knows no JSON and opens no socket of its own.
+The JSON-RPC interface is in ``rpc``, the QUIC sockets are in ``net``.
 """

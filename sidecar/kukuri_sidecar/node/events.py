@@ -1,6 +1,6 @@
-"""What the node tells its owner: one frozen value per event of api.md section 5, without JSON.
+"""Events that the node reports to its owner, as frozen dataclasses without JSON.
 
-Every event is emitted by a test and every emitted event is declared here.
+Every event is emitted by a test, and every emitted event is declared here.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Online(StrEnum):
 
 
 class Udp(StrEnum):
-    """Whether our datagrams get through, as far as this network has shown."""
+    """Whether UDP works on the current network, as far as observed."""
 
     UNKNOWN = "unknown"
     WORKS = "works"
@@ -32,17 +32,17 @@ class Udp(StrEnum):
 
 
 class TopicState(StrEnum):
-    """Life of a joined topic."""
+    """State of a topic that the host has joined."""
 
-    JOINING = "joining"  # the first attempt is under way
+    JOINING = "joining"  # the first join attempt is running
     JOINED = "joined"  # at least one neighbour
-    ISOLATED = "isolated"  # no neighbour; attempts go on
-    PAUSED = "paused"  # left, and kept until the next join
+    ISOLATED = "isolated"  # no neighbour; join attempts continue
+    PAUSED = "paused"  # left, but kept for a later join
     LEFT = "left"
 
 
 class PeerState(StrEnum):
-    """``connected`` means an authenticated live QUIC connection, nothing else."""
+    """State of a peer; ``connected`` means an authenticated, live QUIC connection."""
 
     CONNECTING = "connecting"
     CONNECTED = "connected"
@@ -51,9 +51,10 @@ class PeerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """Who and where we are; the data of ``node.info`` and ``node.changed``.
+    """Identity and reachability of the node; the data of ``node.info`` and ``node.changed``.
 
-    ``addresses`` pairs each address with its source, a word of api.md section 4.3.
+    ``addresses`` pairs each address with its source: ``advertised``, ``port_mapping``, ``dht_vote`` or
+    ``interface``.
     """
 
     endpoint_id: EndpointId
@@ -68,14 +69,14 @@ class NodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class NodeChanged:
-    """Addresses or the online verdict changed (debounced 500 ms)."""
+    """The node's addresses, relay, NAT type or online state changed."""
 
     info: NodeInfo
 
 
 @dataclass(frozen=True, slots=True)
 class HealthChanged:
-    """The overall verdict, ``online`` or the state of the components in ``changed`` is another one."""
+    """The overall health, ``online`` or the state of the components in ``changed`` has changed."""
 
     overall: Overall
     online: Online
@@ -84,7 +85,7 @@ class HealthChanged:
 
 @dataclass(frozen=True, slots=True)
 class SourceChanged:
-    """A way to find endpoints came into another state. ``last_error`` is an error kind."""
+    """A discovery source changed its state. ``last_error`` is an error kind."""
 
     source: str
     state: State
@@ -94,7 +95,7 @@ class SourceChanged:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """One check of ``Node.diagnose`` is through; ``advice`` is the text of ``advice_id``."""
+    """Result of one check of ``Node.diagnose``; ``advice`` is the text of ``advice_id``."""
 
     request_id: str | int | None
     id: str
@@ -117,16 +118,16 @@ class PeerChanged:
 
 @dataclass(frozen=True, slots=True)
 class CandidateFound:
-    """Rendezvous found an address where a member of the topic should be, or the id of one: never both."""
+    """Rendezvous found a possible member of the topic: either its address or its id, never both."""
 
     topic_id: TopicId
-    address: SocketAddr | None = None  # who is there, the handshake tells
-    endpoint_id: EndpointId | None = None  # where it is, the address book or nobody knows
+    address: SocketAddr | None = None  # the handshake will tell the endpoint id
+    endpoint_id: EndpointId | None = None  # its addresses are in the address book, if known at all
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointFound:
-    """A source told where an endpoint is; ``request_id`` is the host's request that asked for it."""
+    """A discovery source found addresses of an endpoint; ``request_id`` is the host's request, if any."""
 
     endpoint_id: EndpointId
     source: str
@@ -137,7 +138,7 @@ class EndpointFound:
 
 @dataclass(frozen=True, slots=True)
 class RecordPublished:
-    """Our record was published in a sink, or not. ``error`` is an error kind, ``next_at_ms`` Unix time."""
+    """Result of publishing our record in a sink. ``error`` is an error kind, ``next_at_ms`` Unix time."""
 
     sink: str
     ok: bool
@@ -150,9 +151,11 @@ ProviderKind = Literal["resolve", "publish", "rendezvous", "admission"]
 
 @dataclass(frozen=True, slots=True)
 class ProviderAsked:
-    """A question to a provider: where is ``endpoint_id``, keep our ``ticket``, or who else is in the topic.
+    """A question to a provider, by ``kind``.
 
-    For the last two ``endpoint_id`` is ours. ``ticket`` None: nothing may be said of us.
+    ``resolve``: where is ``endpoint_id``? ``publish``: store our ``ticket``. ``rendezvous``: who else is in
+    the topic? ``admission``: may the peer ``endpoint_id`` with this ``ticket`` connect? For ``publish`` and
+    ``rendezvous``, ``endpoint_id`` is our own, and ``ticket`` is None when nothing about us may be disclosed.
     """
 
     request_id: int
@@ -166,7 +169,7 @@ class ProviderAsked:
 
 @dataclass(frozen=True, slots=True)
 class TopicChanged:
-    """A topic changed its state. ``next_attempt_at_ms`` is Unix time."""
+    """A topic changed its state or its number of neighbours. ``next_attempt_at_ms`` is Unix time."""
 
     topic_id: TopicId
     state: TopicState
@@ -194,10 +197,11 @@ class NeighborDown:
 
 @dataclass(frozen=True, slots=True)
 class TopicMessage:
-    """A message, once. ``round`` is the hop count it arrived with, None for scope ``neighbors``.
+    """A received message, reported once. ``round`` is its hop count, None for scope ``neighbors``.
 
-    ``author`` is who provably wrote it, None when nobody signed it; ``delivered_from`` is only the last hop.
-    ``author_seq`` counts the author's messages in this topic from 1, anew in every ``author_session``.
+    ``author`` is the verified signer, None for an unsigned message; ``delivered_from`` is only the last hop.
+    ``author_seq`` counts the author's messages in this topic from 1 and restarts with each
+    ``author_session``.
     """
 
     topic_id: TopicId
@@ -212,7 +216,7 @@ class TopicMessage:
 
 @dataclass(frozen=True, slots=True)
 class TopicInvalid:
-    """Messages of the topic were refused: ``count`` so far, this one for ``reason``."""
+    """A message of the topic was rejected for ``reason``; ``count`` is the number of rejections so far."""
 
     topic_id: TopicId
     count: int
@@ -222,7 +226,7 @@ class TopicInvalid:
 
 @dataclass(frozen=True, slots=True)
 class TopicPublished:
-    """Fate of a message published with ``confirm`` or from the queue: acked, expired or failed."""
+    """Final state of a message published with ``confirm`` or from the queue: acked, expired or failed."""
 
     topic_id: TopicId
     message_id: MessageId
@@ -249,4 +253,4 @@ NodeEvent = (
 )
 
 Emit = Callable[[NodeEvent], None]
-"""Takes an event at once, on the loop's thread, and never blocks."""
+"""Receives each event synchronously, on the event loop's thread; it must not block."""

@@ -1,4 +1,4 @@
-"""The composition root: opens a profile, builds the services, runs and ends them in order."""
+"""Composition root: opens the profile, creates the services, runs them and shuts them down in order."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from kukuri_sidecar.net.network_watch import watch
 from kukuri_sidecar.net.proxies import proxy_for
 from kukuri_sidecar.net.quic import QuicConfig, QuicEndpoint
 from kukuri_sidecar.net.relay_paths import RelayPaths
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.live import Configured, LiveConfig
@@ -31,27 +30,28 @@ from kukuri_sidecar.node.config.lower_layers import (
     quic_limits,
     uses_dht,
 )
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.memory import DhtMemory
-from kukuri_sidecar.node.dht.service import Dht
-from kukuri_sidecar.node.discovery.custom import ticket_of
-from kukuri_sidecar.node.discovery.service import Discovery
-from kukuri_sidecar.node.discovery.sources import Surroundings, wanted_sources
+from kukuri_sidecar.node.discovery.discovery import Discovery
+from kukuri_sidecar.node.discovery.provider_source import ticket_of
+from kukuri_sidecar.node.discovery.sources import SourceContext, wanted_sources
 from kukuri_sidecar.node.events import Checked, Emit, NodeInfo
+from kukuri_sidecar.node.identity_rotation import begin_anew, hand_over
+from kukuri_sidecar.node.insight.insight import Insight, Services
 from kukuri_sidecar.node.insight.privacy import Privacy, describe
-from kukuri_sidecar.node.insight.service import Insight, Services
-from kukuri_sidecar.node.opening import Beginning, NodeOptions, begin
 from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers, dial
-from kukuri_sidecar.node.peers.service import Peers
-from kukuri_sidecar.node.place.home_relay import HomeRelay
-from kukuri_sidecar.node.place.lookout import Lookout
-from kukuri_sidecar.node.place.place import Place
-from kukuri_sidecar.node.place.port_mapping import PortMapping
-from kukuri_sidecar.node.place.port_rotation import PortRotation
-from kukuri_sidecar.node.place.udp_watch import UdpWatch
-from kukuri_sidecar.node.providers.desk import Desk
+from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.providers.installed import installed
-from kukuri_sidecar.node.rendezvous.nearby import Nearby
-from kukuri_sidecar.node.rendezvous.service import Rendezvous
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.reachability.home_relay import HomeRelay
+from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
+from kukuri_sidecar.node.reachability.network_changes import NetworkChangeHandler
+from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.reachability.port_rotation import PortRotation
+from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
+from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.startup import NodeOptions, StartupState, begin
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.memory import (
     Keeper,
@@ -62,22 +62,22 @@ from kukuri_sidecar.node.storage.memory import (
     seen_records,
 )
 from kukuri_sidecar.node.storage.profile import Profile, default_data_dir
-from kukuri_sidecar.node.succession import begin_anew, hand_over
-from kukuri_sidecar.node.switch import Switch
+from kukuri_sidecar.node.switchable_service import SwitchableService
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.envelopes import Envelopes
-from kukuri_sidecar.node.topics.service import Topics
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
-CLOSE_GRACE_S = 0.5  # for the close frames of a shutdown
+CLOSE_GRACE_S = 0.5  # part of the shutdown deadline reserved for sending the close frames
 
 
 @dataclass(frozen=True, slots=True)
 class ShutdownReport:
-    """``graceful``: every goodbye was acknowledged within the deadline."""
+    """Result of a shutdown; ``graceful`` means that peers acknowledged everything within the deadline."""
 
     graceful: bool
     left_topics: int
@@ -86,26 +86,26 @@ class ShutdownReport:
 
 
 class Node:
-    """One endpoint with its topics. ``open`` touches the disk only, ``run`` the network."""
+    """One endpoint with its topics. ``open`` uses only the disk, ``run`` the network."""
 
-    def __init__(self, beginning: Beginning, emit: Emit) -> None:
+    def __init__(self, beginning: StartupState, emit: Emit) -> None:
         secret, settings = beginning.secret, beginning.settings
         self.endpoint_id: EndpointId = secret.endpoint_id
         self.settings = settings
         self.opened = beginning.opened
         self._beginning = beginning
         self._profile = beginning.profile
-        self._is_restored = False  # the remembered topics are joined again
+        self._is_restored = False  # whether the topics of the last run have been joined again
         self._emit = emit
         config, rng = settings.config, SystemRandom()
-        self._agenda = Agenda()
+        self._timer_queue = TimerQueue()
         self._book = beginning.book
-        self.peers = Peers(
+        self.peers = PeerPool(
             own_id=self.endpoint_id,
             alpn=GOSSIP_ALPN,
             config=config,
             book=self._book,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             emit=emit,
             rng=rng,
             wall_ms=wall_ms,
@@ -113,13 +113,13 @@ class Node:
         self._dht = Dht(
             config=dht_config(config),
             bootstrap=config.dht.bootstrap_nodes,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             rng=rng,
             send=lambda datagrams: self._endpoint.send_datagrams(datagrams),
-            on_public_address=lambda: self._lookout.look(),
+            on_public_address=lambda: self._network_changes.look(),
             saved=beginning.dht,
         )
-        self._dht_switch = Switch(self._run_dht, is_on=uses_dht(config))
+        self._dht_switch = SwitchableService(self._run_dht, is_on=uses_dht(config))
         self._relays = RelayPaths(
             secret,
             rng,
@@ -129,7 +129,7 @@ class Node:
             changed=lambda: self._home.tell(),
         )
         self._relays.is_on = config.relay.mode != "disabled"
-        self._home = HomeRelay(self._relays, lambda: self._lookout.look())
+        self._home = HomeRelay(self._relays, lambda: self._network_changes.look())
         self._home.configure(home_relays(config))
         self._endpoint = QuicEndpoint(
             secret,
@@ -142,9 +142,9 @@ class Node:
             moved=self.peers.moved,
             noted=self.peers.noted,
         )
-        self._place = Place(self.endpoint_id, settings, self._endpoint, self._dht, self._home)
-        nearby = Nearby(self.endpoint_id, self.peers, self._agenda)
-        self.providers = Desk()
+        self._place = LocalEndpoint(self.endpoint_id, settings, self._endpoint, self._dht, self._home)
+        nearby = LocalNetworkRendezvous(self.endpoint_id, self.peers, self._timer_queue)
+        self.providers = ProviderRegistry()
         self._rendezvous = Rendezvous(
             identity=secret,
             dht=self._dht if uses_dht(config) else None,
@@ -160,14 +160,14 @@ class Node:
         )
         self._freshness = beginning.freshness
         tallies = {source: Tally() for source in ("dns", "pkarr", "local")}
-        self._surroundings = Surroundings(
+        self._source_context = SourceContext(
             identity=secret,
             dht=self._dht,
             providers=self.providers,
             freshness=self._freshness,
             own_addresses=self._place.addresses,
             nearby=nearby,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             tallies=tallies,
             emit=emit,
             rng=rng,
@@ -182,7 +182,7 @@ class Node:
             core_config=gossip_config(config),
             config=config,
             peers=self.peers,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             emit=emit,
             rng=rng,
             wall_ms=wall_ms,
@@ -192,21 +192,21 @@ class Node:
             rendezvous=self._rendezvous,
         )
         swarm = self.topics.swarm
-        self._udp = UdpWatch(
+        self._udp = UdpMonitor(
             own_id=self.endpoint_id,
             endpoint=self._endpoint,
             dht=self._dht,
             relays=self._relays,
             discovery=self.discovery,
             tallies=tallies,
-            agenda=self._agenda,
-            changed=lambda: self._lookout.look(),
-            returned=lambda: self._lookout.udp_returned(),
+            timer_queue=self._timer_queue,
+            changed=lambda: self._network_changes.look(),
+            returned=lambda: self._network_changes.udp_returned(),
         )
         self._mapping = PortMapping(
             lambda: self._endpoint.bound,
             rng,
-            lambda: self._lookout.look(),
+            lambda: self._network_changes.look(),
             is_on=config.net.port_mapping,
         )
         self._place.mapped = lambda: self._mapping.external
@@ -221,7 +221,7 @@ class Node:
             self._udp.explain,
         )
         self.peers.opinions.restore(beginning.opinions.items())
-        self.peers.on_opinion = lambda: swarm.respect(self.peers.reputation)
+        self.peers.on_opinion = lambda: swarm.apply_reputation(self.peers.reputation)
         memory = beginning.files
         peers, records = partial(met_peers, self._book, self.peers), partial(seen_records, self._freshness)
         opinions = partial(held_opinions, self.peers.opinions)
@@ -230,7 +230,7 @@ class Node:
             Keeper(memory, self.topics.remembered, peers, records, opinions, bans) if memory else None
         )
         self._dht_memory = DhtMemory(memory, config.dht.bootstrap_nodes) if memory else None
-        self._lookout = Lookout(
+        self._network_changes = NetworkChangeHandler(
             settings=settings,
             place=self._place,
             relays=self._relays,
@@ -257,7 +257,7 @@ class Node:
             refresh_sources=self.refresh_sources,
             peers=self.peers,
             topics=self.topics,
-            lookout=self._lookout,
+            lookout=self._network_changes,
             port_rotation=self._port_rotation,
             mapping=self._mapping,
             keeper=self._keeper,
@@ -292,13 +292,14 @@ class Node:
             mapping=self._mapping,
         )
         self.insight = Insight(self._services, emit, wall_ms, self._udp.look)
-        self._changing = anyio.Lock()  # the configuration or the identity, one at a time
+        self._changing = anyio.Lock()  # serialises changes of configuration and identity
 
     @classmethod
     async def open(cls, options: NodeOptions, emit: Emit) -> Node:
-        """Take the profile, load the identity, check the configuration. Opens no socket.
+        """Open the profile, load the identity and check the configuration. Opens no socket.
 
-        Raises InvalidConfig, ProfileInUse, IdentityCorrupt, StorageError; then nothing is held.
+        Raises InvalidConfig, ProfileInUse, IdentityCorrupt or StorageError; the profile is then released
+        again.
         """
         if options.ephemeral:
             return cls(begin(options, None), emit)
@@ -311,7 +312,7 @@ class Node:
             raise
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Bind the sockets, then serve until cancelled. ``started`` means bound.
+        """Bind the sockets, then serve until cancelled. ``task_status`` is started once the node serves.
 
         Raises InvalidConfig when an address cannot be bound.
         """
@@ -321,17 +322,17 @@ class Node:
                     await tasks.start(self._endpoint.run)
                 except OSError as exc:
                     raise cannot_bind(exc) from exc
-                await tasks.start(self._agenda.run)
+                await tasks.start(self._timer_queue.run)
                 await tasks.start(self._relays.run)
                 await tasks.start(self.peers.run)
                 resume_bans(self._beginning.bans, self.peers.reputation, wall_ms)
                 self.peers.on_opinion()
-                self._lookout.look()
+                self._network_changes.look()
                 await tasks.start(self._dht_switch.run)
                 await tasks.start(self._rendezvous.run)
                 await tasks.start(self.discovery.run)
                 await tasks.start(self._home.run)
-                tasks.start_soon(watch, self._lookout.look, wall_ms)
+                tasks.start_soon(watch, self._network_changes.look, wall_ms)
                 tasks.start_soon(self._run_plugins)
                 tasks.start_soon(self._udp.run)
                 tasks.start_soon(self._mapping.run)
@@ -356,13 +357,13 @@ class Node:
 
     @property
     def config(self) -> Config:
-        """The configuration in force."""
+        """The current configuration."""
         return self.settings.config
 
     async def configure(self, patch: Layer, *, persist: bool = False, dry_run: bool = False) -> Configured:
-        """Change the running configuration: everything the patch says or, after an error, nothing.
+        """Apply a configuration patch while the node runs: all of it or, after an error, nothing.
 
-        Raises InvalidConfig, also for an address that cannot be bound, EnvLocked and StorageError.
+        Raises InvalidConfig (also for an address that cannot be bound), EnvLocked and StorageError.
         """
         async with self._changing:
             return await self._live_config.configure(patch, persist=persist, dry_run=dry_run)
@@ -375,27 +376,30 @@ class Node:
         await self._dht.run(self._endpoint.bound, task_status=task_status)
 
     def require_own_key(self) -> None:
-        """Raise HostIdentity when ``succeed`` would."""
+        """Raise HostIdentity if the host supplied the key, because only the host can change it then."""
         if self.opened.identity == "host":
             raise HostIdentity("the host gave the key: start a new process with another one")
 
     async def find_key(self, pow_bits: int) -> SecretKey:
-        """Return a fresh key with at least so much proof of work; ends early when cancelled. HostIdentity."""
+        """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work.
+
+        The search stops when the call is cancelled. Raises HostIdentity as ``require_own_key`` does.
+        """
         self.require_own_key()
-        search = identity.Search(pow_bits)
+        search = identity.KeySearch(pow_bits)
         if not pow_bits:
-            return search.run()  # at once: whoever asks next meets the heir
+            return search.run()  # without a thread: the next request must already meet the new node
         try:
             return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
         finally:
             search.is_over = True
 
-    async def succeed(self, secret: SecretKey, deadline_s: float) -> Node:
-        """Leave the network for good, and return a node that goes on under another identity: ``run`` it.
+    async def rotate_identity(self, secret: SecretKey, deadline_s: float) -> Node:
+        """Shut this node down and return its successor with another identity; the caller has to ``run`` it.
 
-        Topics, opinions, known places, providers and configuration are the same; neighbours see one leave and
-        a stranger come. Raises HostIdentity, and StorageError when the new key cannot be written; then
-        nothing has changed.
+        The successor keeps topics, opinions, known addresses, providers and configuration. Neighbours see one
+        peer leave and an unknown one join. Raises HostIdentity, and StorageError when the new key cannot be
+        written; nothing has changed then.
         """
         self.require_own_key()
         async with self._changing:
@@ -404,21 +408,21 @@ class Node:
             heirs = begin_anew(ours, secret, self.topics, self.peers, self._dht)
             await self.shutdown(deadline_s)
         heir = Node(hand_over(heirs, self.peers), self._emit)
-        self._profile = None  # it is the heir's to close
+        self._profile = None  # the successor closes it
         heir.providers.adopt(self.providers)
         return heir
 
     async def shutdown(self, deadline_s: float) -> ShutdownReport:
-        """Leave the topics, wait for the acknowledgements, close the connections; at most ``deadline_s``."""
+        """Leave the topics, wait for acknowledgements, close the connections; at most ``deadline_s``."""
         deadline = anyio.current_time() + deadline_s
-        if self._keeper and self._is_restored:  # else nothing would replace what the last run has left
+        if self._keeper and self._is_restored:  # else an incomplete list would replace the saved topics
             await self._keeper.save()
-            self._keeper.is_on = False  # the topics are about to be left, not forgotten
+            self._keeper.is_on = False  # the topics are left below, but must stay in the saved state
         if self._dht_memory:
             await self._dht_memory.save(self._dht.saved)
-        self._mapping.close()  # the router is told while topics are left
+        self._mapping.close()  # the router is told while the topics are left
         unsent = sum(self.topics.queued_messages)
-        closed = len(list(self._endpoint.connections))  # some close as soon as their topic is left
+        closed = len(list(self._endpoint.connections))  # now: some close as soon as their topic is left
         left = self.topics.leave_all()
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
             await self.topics.swarm.wait_acknowledged()
@@ -427,17 +431,17 @@ class Node:
         return ShutdownReport(graceful, left, closed, unsent)
 
     def info(self) -> NodeInfo:
-        """Say who and where we are."""
+        """Return identity, addresses and online state."""
         return self._place.info()
 
     def ticket(
         self, kind: Literal["iroh", "address"], include: Literal["all", "direct", "relay"]
     ) -> tuple[str | None, str | None]:
-        """Return (ticket, None), or (None, reason) when nothing dialable of the wanted kind is known."""
+        """Return (ticket, None), or (None, reason) when no dialable address of the wanted kind is known."""
         return self._place.ticket(kind, include)
 
     def privacy(self) -> Privacy:
-        """Say what we disclose at this moment."""
+        """Return what the node currently discloses, and to whom."""
         dht = self._dht if uses_dht(self.config) else None
         is_hidden = self.config.relay.mode == "only"
         return describe(
@@ -458,9 +462,9 @@ class Node:
         request_id: str | int | None,
         with_report: bool,
     ) -> tuple[list[Checked], str | None]:
-        """Look for the causes of trouble, the likeliest first; each result is an event as well, at once.
+        """Run the diagnostic checks, the likeliest cause first; each result is emitted as an event at once.
 
-        ``wanted`` None: by every check. The report is a text that may be shown to anybody.
+        ``wanted`` None runs every check. The returned report is a text without private data.
         """
         from kukuri_sidecar.node.diagnostics.examination import examine
 
@@ -476,8 +480,8 @@ class Node:
         )
 
     def refresh_sources(self) -> None:
-        """Find and be found in the ways that are wanted now; what has not changed goes on untouched."""
-        self.discovery.use(wanted_sources(self.config, self._surroundings))
+        """Start, stop or replace discovery sources as configured; unchanged sources keep running."""
+        self.discovery.use(wanted_sources(self.config, self._source_context))
 
     async def _run_plugins(self) -> None:
         if entries := await anyio.to_thread.run_sync(installed):

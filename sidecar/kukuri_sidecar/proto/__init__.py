@@ -1,4 +1,5 @@
-"""State machines: events and time in, effects out.
+"""Protocol cores as sans-IO state machines: events and the time go in, effects come out.
 
-No I/O, no clock, no chance of their own, no tasks; sibling packages never meet.
+They do no I/O, read no clock, start no tasks and take their randomness as an argument. The packages in here
+do not import each other.
 """

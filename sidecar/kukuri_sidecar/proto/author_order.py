@@ -1,4 +1,4 @@
-"""Numbered messages of many authors in the order of their numbers, as far as a short wait allows."""
+"""Reorder buffer: delivers each author's messages by sequence number, waiting only briefly for a gap."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from typing import Generic, TypeVar
 KeyT = TypeVar("KeyT", bound=Hashable)
 ItemT = TypeVar("ItemT")
 
-HOLD_S = 0.2  # gossip-wire.md section 7.7; longer would let one lost message hold up a conversation
-MAX_HELD = 1_024  # messages of all authors that wait for an earlier one
+HOLD_S = 0.2  # a longer wait would let one lost message delay a conversation
+MAX_HELD = 1_024  # held messages of all authors
 MAX_HELD_BYTES = 4 << 20  # the same, in bytes
 MAX_KEYS = (
-    10_000  # authors and sessions whose next number is remembered, least recently heard forgotten first
+    10_000  # keys (author and session) whose next number is known; the least recently used is evicted first
 )
 
 
@@ -29,17 +29,18 @@ class _Held(Generic[KeyT, ItemT]):
 
 
 class AuthorOrder(Generic[KeyT, ItemT]):
-    """Takes items with numbers that count from 1 for each key; returns them when their turn has come.
+    """Returns items in the order of their numbers, which count from 1 for each key.
 
-    An item waits until the one before it has come, at most ``HOLD_S``; then the gap is given up. What comes
-    later than that is returned at once, late and out of order, but not lost. Whoever is heard of for the
-    first time in the middle of its count is waited for in the same way.
+    An item is held until the previous number has come, at most for ``HOLD_S``; then the gap is skipped. Items
+    that come even later are returned at once, out of order, but not lost. If the first item of a key does not
+    have the number 1, it waits for the earlier ones in the same way.
     """
 
     def __init__(self) -> None:
         self._next: dict[KeyT, int] = {}
         self._held: dict[KeyT, dict[int, _Held[KeyT, ItemT]]] = {}
-        # In order of arrival, which is that of deadlines; also those whose turn came, until their deadline.
+        # In order of arrival, which is also the order of deadlines. Released items stay in here until their
+        # deadline.
         self._line: deque[_Held[KeyT, ItemT]] = deque()
         self._held_count = 0
         self._held_bytes = 0
@@ -56,10 +57,10 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         }
 
     def take(self, key: KeyT, number: int, item: ItemT, size: int, now: float) -> list[ItemT]:
-        """Take an item of ``size`` bytes; return what may be delivered now, in order."""
+        """Take an item of ``size`` bytes; return the items that can be delivered now, in order."""
         expected = self._next.get(key, 1)
         if number < expected or number in self._held.get(key, ()):
-            return [item]  # late; or an author that counts twice, which is not ours to hide
+            return [item]  # late, or the author used a number twice; deliver it anyway
         if number == expected:
             return [item, *self._move_on(key, number + 1)]
         held = _Held(key, number, item, size, now + HOLD_S)
@@ -73,26 +74,26 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return ready
 
     def deadline(self) -> float:
-        """When ``on_deadline`` wants to run; may be early, never late."""
+        """Return when ``on_deadline`` must run. May be too early, never too late."""
         return self._line[0].deadline if self._line else inf
 
     def on_deadline(self, now: float) -> list[ItemT]:
-        """Return what has waited long enough, in order."""
+        """Return the items that have waited long enough, in order."""
         ready: list[ItemT] = []
         while self._line and now >= self._line[0].deadline:
             ready += self._give_up(self._line.popleft())
         return ready
 
     def _give_up(self, held: _Held[KeyT, ItemT]) -> list[ItemT]:
-        """Wait no longer for what is missing before ``held``."""
+        """Skip the gap before ``held``; return the items that this releases."""
         waiting = self._held.get(held.key, {})
         if waiting.get(held.number) is not held:
-            return []  # its turn came
+            return []  # already released
         ready = [self._release(waiting[number]) for number in sorted(waiting) if number <= held.number]
         return ready + self._move_on(held.key, held.number + 1)
 
     def _move_on(self, key: KeyT, number: int) -> list[ItemT]:
-        """Expect ``number`` next; return what follows on without a gap."""
+        """Expect ``number`` next; return the held items that follow without a gap."""
         ready: list[ItemT] = []
         while (held := self._held.get(key, {}).get(number)) is not None:
             ready.append(self._release(held))

@@ -1,11 +1,11 @@
-"""Token buckets: how much of something may happen per second, with a burst. Pure arithmetic on ``now``."""
+"""Token buckets for rate limits. The caller passes the current time in."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable
 from math import inf, nextafter
 
-ROUNDING_S = 1e-9  # whoever waited as told owes nothing, whatever the sum says
+ROUNDING_S = 1e-9  # a smaller debt is a rounding error: the caller has waited as long as it was told to
 
 
 class TokenBucket:
@@ -17,18 +17,18 @@ class TokenBucket:
         self._rate = rate_per_s
         self._burst = burst
         self._tokens = burst
-        self._at = -inf  # when there were ``_tokens``: the last time some were taken
+        self._at = -inf  # the time for which ``_tokens`` is valid: when tokens were last taken
 
     def take(self, now: float, tokens: float = 1.0) -> bool:
-        """Take ``tokens`` if they are there; say whether they were."""
+        """Take ``tokens`` if that many are available; say whether they were."""
         if now < self._ready_at(tokens):
             return False
         self._fill(now)
-        self._tokens = max(0.0, self._tokens - tokens)  # the sum above may round below ``tokens``
+        self._tokens = max(0.0, self._tokens - tokens)  # the sum in ``_fill`` may round below ``tokens``
         return True
 
     def charge(self, now: float, tokens: float) -> float:
-        """Take ``tokens`` in any case, on credit if need be; return the seconds until the debt is paid."""
+        """Take ``tokens`` even if that leaves a debt; return the seconds until the debt is paid."""
         self._fill(now)
         self._tokens -= tokens
         wait_s = -self._tokens / self._rate
@@ -48,14 +48,17 @@ class TokenBucket:
             self._at = now
 
     def _ready_at(self, tokens: float) -> float:
-        """Return the moment from which ``tokens`` are there: one moment until some are taken."""
+        """Return the time from which ``tokens`` are available. It is constant until tokens are taken."""
         if tokens <= self._tokens:
             return -inf
         return inf if tokens > self._burst else self._at + (tokens - self._tokens) / self._rate
 
 
 class BucketPerKey:
-    """A bucket for each key, the ``most`` latest used; whoever is forgotten starts with a full one."""
+    """One token bucket per key, for the ``most`` recently used keys.
+
+    An evicted key starts again with a full bucket.
+    """
 
     __slots__ = ("_buckets", "_burst", "_most", "_rate")
 

@@ -1,4 +1,4 @@
-"""The one shape of every protocol core, and the small parts that keep cores deterministic."""
+"""The interface that all protocol cores share, and the helpers that keep cores deterministic."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ class Core(Protocol[In, Out]):
     """
 
     def handle(self, event: In, now: float) -> Sequence[Out]:
-        """Take one event; return what must be done, in order."""
+        """Process one event; return the effects to carry out, in order."""
         ...
 
     def deadline(self) -> float:
-        """Return the next time ``on_deadline`` wants to run; ``inf`` when idle."""
+        """Return the next time at which ``on_deadline`` must run; ``inf`` when idle."""
         ...
 
     def on_deadline(self, now: float) -> Sequence[Out]:
-        """Let time pass up to ``now``; return what must be done, in order."""
+        """Process everything that is due at ``now``; return the effects to carry out, in order."""
         ...
 
 
 class Rng(Protocol):
-    """What a core may ask of chance. SystemRandom in production, Random(seed) in tests."""
+    """The source of randomness of a core: SystemRandom in production, Random(seed) in tests."""
 
     def random(self) -> float:
         """Return a float in [0, 1)."""
@@ -49,7 +49,7 @@ class Rng(Protocol):
 
 
 class OrderedSet(MutableSet[T]):
-    """A set that iterates in insertion order: ``set[bytes]`` differs from process to process."""
+    """A set that iterates in insertion order. The order of a ``set[bytes]`` differs between processes."""
 
     __slots__ = ("_items",)
 
@@ -92,13 +92,14 @@ def sample(rng: Rng, items: Sequence[T], count: int) -> list[T]:
     return pool[:count]
 
 
-STALE_TIMERS = 64  # replaced and cancelled settings that a heap may hold besides as many as live ones
+STALE_TIMERS = 64  # replaced and cancelled entries that a heap may hold, besides as many as it has live ones
 
 
 class Timers(Generic[T]):
     """Keyed deadlines with a stable order: equal times fire in the order they were set.
 
-    Takes no more room than twice the armed keys, however often they are set anew.
+    The heap stays below twice the number of armed keys and ``STALE_TIMERS``, however often keys are set
+    again.
     """
 
     __slots__ = ("_due", "_heap", "_serial")

@@ -1,4 +1,4 @@
-"""Tells the two protocols of our UDP sockets apart."""
+"""Classifies the datagrams of the UDP sockets that QUIC and the DHT share."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ CID_BYTES = 8  # length of our own QUIC connection ids
 
 
 class Kind(Enum):
-    """Whose datagram it is."""
+    """The protocol of a datagram."""
 
     QUIC = auto()
     KRPC = auto()
@@ -17,11 +17,11 @@ class Kind(Enum):
 
 
 def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
-    """Say whose datagram this is. Costs a slice and a lookup; never raises.
+    """Return the protocol of a datagram. Never raises.
 
-    Order matters: 'd' (0x64) is also a legal first byte of a QUIC short header, so a known connection id
-    wins. Long headers have bit 0x80 (RFC 9000 section 17.2); KRPC is a bencoded dict whose first key starts
-    with its length digit (BEP 5).
+    The order of the checks matters: 'd' (0x64) is also a legal first byte of a QUIC short header, so a known
+    connection id has priority. Long headers have bit 0x80 (RFC 9000 section 17.2). A KRPC message is a
+    bencoded dict, whose first key starts with its length digit (BEP 5).
     """
     if len(datagram) < 2:
         return Kind.UNKNOWN
@@ -30,4 +30,4 @@ def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
         return Kind.QUIC
     if first == 0x64 and 0x30 <= datagram[1] <= 0x39:
         return Kind.KRPC
-    return Kind.QUIC if first & 0x40 else Kind.UNKNOWN  # perhaps a stateless reset
+    return Kind.QUIC if first & 0x40 else Kind.UNKNOWN  # may be a stateless reset

@@ -1,15 +1,15 @@
-"""How long something took: all times counted, the last ones kept for percentiles."""
+"""Latency statistics: a count of all samples, and percentiles of the latest ones."""
 
 from __future__ import annotations
 
 from collections import deque
 from math import ceil
 
-MAX_KEPT = 128  # ours: enough for a 95th percentile, and what is older says little about now
+MAX_KEPT = 128  # enough for a 95th percentile; older samples say little about the present
 
 
 class Latencies:
-    """Times in seconds; answers in whole milliseconds, None before the first."""
+    """Takes times in seconds and returns whole milliseconds, None before the first sample."""
 
     __slots__ = ("_kept", "count")
 
@@ -18,17 +18,17 @@ class Latencies:
         self._kept: deque[float] = deque(maxlen=MAX_KEPT)
 
     def add(self, seconds: float) -> None:
-        """Note one."""
+        """Add a sample."""
         self.count += 1
         self._kept.append(seconds)
 
     def percentile_ms(self, percent: int) -> int | None:
-        """Return the smallest time that ``percent`` of the kept ones do not exceed (nearest rank)."""
+        """Return the given percentile of the latest samples (nearest rank)."""
         if not self._kept:
             return None
         return round(1000 * sorted(self._kept)[ceil(percent * len(self._kept) / 100) - 1])
 
     @property
     def last_ms(self) -> int | None:
-        """The latest one."""
+        """The latest sample."""
         return round(1000 * self._kept[-1]) if self._kept else None

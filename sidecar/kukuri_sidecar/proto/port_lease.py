@@ -1,8 +1,7 @@
-"""One UDP port of ours that a router leaves open: asked for, renewed, given back.
+"""One UDP port mapping on a router: requested, renewed and released by PCP, or by NAT-PMP on older routers.
 
-By PCP, or by NAT-PMP when the router knows only that. Call ``begin`` first, ``receive`` with each datagram of
-the router, ``on_deadline`` when ``now >= deadline()``; send what they return. A raised ``LeaseEnded`` is the
-end.
+Call ``begin`` first, ``receive`` with each datagram from the router, and ``on_deadline`` when
+``now >= deadline()``; send the datagrams that they return. After ``LeaseEnded`` there is no mapping any more.
 """
 
 from __future__ import annotations
@@ -14,42 +13,45 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import nat_pmp, pcp
 from kukuri_sidecar.wire.addr import SocketAddr
 
-TRIES_S = (0.25, 0.5, 1.0)  # RFC 6886 section 3.1 goes on for two minutes; a router at home answers in 10 ms
-LEAST_PAUSE_S = 4.0  # RFC 6887 section 11.2.1: between two renewals, whatever the router says
+TRIES_S = (0.25, 0.5, 1.0)  # RFC 6886 section 3.1 retries for two minutes; home routers answer in 10 ms
+LEAST_PAUSE_S = 4.0  # the minimum between two renewals (RFC 6887 section 11.2.1)
 ANY = SocketAddr("0.0.0.0", 0)  # noqa: S104 - whatever the router gives
 
 
 class LeaseEnded(Exception):
-    """The router is silent or refuses. Never leaves the driver."""
+    """The router refuses or does not answer. The driver must catch this."""
 
 
 class PortLease:
-    """``external`` is where the port can be reached, None while it cannot. Times in monotonic seconds."""
+    """The mapping of one port. ``external`` is its public address, None while there is no mapping.
+
+    All times are monotonic seconds.
+    """
 
     def __init__(self, own_host: str, port: int, lease_s: int, rng: Rng) -> None:
-        """``own_host`` is the IPv4 address by which the router sees us."""
+        """``own_host`` is the IPv4 address from which we send to the router."""
         self.external: SocketAddr | None = None
         self._own_host = own_host
         self._port = port
         self._lease_s = lease_s
         self._nonce = rng.getrandbits(8 * pcp.NONCE_BYTES).to_bytes(pcp.NONCE_BYTES, "big")
         self._is_pcp = True
-        self._host: str | None = None  # the router's own, as NAT-PMP tells it
+        self._host: str | None = None  # the router's public address, which NAT-PMP reports separately
         self._tries = 0
         self._due = inf
         self._ends_at = -inf
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run."""
+        """Return when ``on_deadline`` must run."""
         return self._due
 
     def begin(self, now: float) -> list[bytes]:
-        """Ask for the port."""
+        """Request the mapping."""
         self._tries = 0
         return self._ask(now)
 
     def end(self) -> list[bytes]:
-        """Give the port back."""
+        """Delete the mapping."""
         if self.external is None:
             return []
         self.external = None
@@ -58,19 +60,19 @@ class PortLease:
         return [nat_pmp.encode_request(self._port, 0, 0)]
 
     def on_deadline(self, now: float) -> list[bytes]:
-        """Ask again; LeaseEnded when that is hopeless."""
+        """Renew or retry. Raises LeaseEnded if the mapping expires before the router answers."""
         if self._tries < len(TRIES_S):
             return self._ask(now)
         if now + LEAST_PAUSE_S >= self._ends_at:
             self.external = None
             raise LeaseEnded("silent")
         self._tries = 0
-        self._due = now + max(LEAST_PAUSE_S, (self._ends_at - now) / 2)  # the router restarts, perhaps
+        self._due = now + max(LEAST_PAUSE_S, (self._ends_at - now) / 2)  # the router may be restarting
         return []
 
     def receive(self, data: bytes, now: float) -> list[bytes]:
-        """Take a datagram of the router; LeaseEnded when it refuses. What nobody can read is ignored."""
-        if self._is_pcp and data[:1] == bytes([nat_pmp.VERSION]):  # RFC 6887 appendix A: it knows no PCP
+        """Process a datagram from the router. Raises LeaseEnded if it refuses; ignores invalid datagrams."""
+        if self._is_pcp and data[:1] == bytes([nat_pmp.VERSION]):  # RFC 6887 appendix A: it has no PCP
             self._is_pcp = False
             return self.begin(now)
         try:

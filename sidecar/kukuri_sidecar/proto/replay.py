@@ -1,4 +1,4 @@
-"""Has this author's message been here before? A sliding window per author, as IPsec has it (RFC 4303)."""
+"""Replay protection for signed messages: a sliding window per author, as in IPsec (RFC 4303)."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from typing import Generic, TypeVar
 
 KeyT = TypeVar("KeyT", bound=Hashable)
 
-WINDOW = 128  # how far behind the newest a message may come (gossip-wire.md section 6)
-MAX_KEYS = 10_000  # authors and sessions remembered, least recently heard forgotten first
+WINDOW = 128  # a message that is further behind the newest one of its author counts as a replay
+MAX_KEYS = 10_000  # authors and sessions; the least recently used is evicted first
 
 
 class ReplayWindows(Generic[KeyT]):
-    """For each key the highest number seen and a bitmap of the ``WINDOW`` numbers below it."""
+    """Keeps the highest number of each key, and a bitmap of the ``WINDOW`` numbers below it."""
 
     def __init__(self, max_keys: int = MAX_KEYS) -> None:
         self._max_keys = max_keys
@@ -22,13 +22,16 @@ class ReplayWindows(Generic[KeyT]):
         return len(self._windows)
 
     def is_fresh(self, key: KeyT, number: int) -> bool:
-        """Say whether ``number`` is new and not too old; changes nothing, so a forgery cannot burn it."""
+        """Say whether ``number`` is new and not too old.
+
+        This records nothing, so a forged message cannot make the genuine one look like a replay.
+        """
         top, seen = self._windows.get(key, (0, 0))
         behind = top - number
         return behind < 0 or (behind < WINDOW and not seen >> behind & 1)
 
     def record(self, key: KeyT, number: int) -> None:
-        """Note a number whose signature was checked."""
+        """Record a number as seen. Call this only after the signature was verified."""
         top, seen = self._windows.pop(key, (0, 0))
         if number > top:
             shift = number - top

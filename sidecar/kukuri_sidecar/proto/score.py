@@ -1,8 +1,8 @@
-"""Local reputation: facts about peers in, a number and bans out (trust.md 2.5). Nobody else hears of it.
+"""Local reputation of peers: computes a score and bans from their behaviour. It is never sent to other nodes.
 
-Time together and messages that a peer was the first to bring count for it, broken rules against it. Loss,
-slowness and silence count for nothing: whoever sits behind a bad link is as honest as others. Neither do
-payloads with a false signature, as plain nodes pass them on in good faith.
+Connected time and messages that a peer delivered first raise its score, broken rules lower it. Packet loss,
+slowness and silence do not count, because an honest peer may have a bad link. Payloads with an invalid
+signature do not count either, because plain nodes forward them without checking.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from math import inf
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_RATED = 4_096  # peers; the one unheard of for longest is forgotten, with its ban
-KEPT_S = 3_600.0  # after its last word
+MAX_RATED = 4_096  # peers; the least recently active one is forgotten, together with its ban
+KEPT_S = 3_600.0  # after a peer's last activity
 
-FADING = 0.9  # what is left of a fault or of a merit after ...
-FADING_S = 10.0  # ... so long
+FADING = 0.9  # faults and merits decay to this share ...
+FADING_S = 10.0  # ... in this time
 PER_MINUTE, MOST_MINUTES = 0.1, 30
 PER_MESSAGE, MOST_MESSAGES = 0.05, 100
 
 BANNED_BELOW = -50.0
 FIRST_BAN_S = 300.0  # doubled each time ...
 LONGEST_BAN_S = 86_400.0  # ... up to this
-BAN_SPREAD = 0.25  # of its length, either way: nobody can be on the spot when it ends
+BAN_SPREAD = 0.25  # random share of the ban's length, either way, so that its end cannot be predicted
 
 
 class Fault(StrEnum):
-    """A rule that only a broken or a hostile program breaks."""
+    """A violation that only a broken or hostile program commits."""
 
-    FLOOD = "flood"  # went on for one more second above its rate
-    MALFORMED = "malformed"  # sent a frame that is no message
-    FALSE_PROMISES = "false_promises"  # announced a message that nobody could give us
+    FLOOD = "flood"  # exceeded its rate for one more second
+    MALFORMED = "malformed"  # sent a frame that cannot be decoded
+    FALSE_PROMISES = "false_promises"  # announced a message that no peer could deliver
 
 
 _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
@@ -42,7 +42,7 @@ _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
 
 @dataclass(frozen=True, slots=True)
 class Ban:
-    """Why a peer is refused, and until when (monotonic seconds); ``count`` says how often it was banned."""
+    """Why and until when (monotonic seconds) a peer is refused. ``count`` is the number of its bans."""
 
     reason: Fault
     until: float
@@ -51,13 +51,13 @@ class Ban:
 
 @dataclass(slots=True)
 class _Rating:
-    """Faults and messages fade: they are as of ``at``."""
+    """The record of one peer. ``faults`` and ``messages`` decay; their values are as of ``at``."""
 
     at: float
     heard_at: float
     faults: float = 0.0
     messages: float = 0.0
-    since: float = inf  # connected; inf: not now
+    since: float = inf  # when it connected; inf while it is not connected
     ban: Ban | None = None
     seen: dict[Fault, int] = field(default_factory=dict)
 
@@ -76,40 +76,40 @@ class _Rating:
 
 
 class Score:
-    """What we think of at most ``MAX_RATED`` peers."""
+    """Scores and bans of at most ``MAX_RATED`` peers."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
-        self._ratings: dict[EndpointId, _Rating] = {}  # the latest heard of last
+        self._ratings: dict[EndpointId, _Rating] = {}  # most recently active last
 
     def __len__(self) -> int:
         return len(self._ratings)
 
     def of(self, peer: EndpointId, now: float) -> float:
-        """Return the peer's score: 8 at best, 0 for strangers; below ``BANNED_BELOW`` it was banned."""
+        """Return the peer's score: at most 8, 0 for unknown peers. Below ``BANNED_BELOW`` it is banned."""
         rating = self._ratings.get(peer)
         return rating.value(now) if rating else 0.0
 
     def faults(self, peer: EndpointId) -> dict[Fault, int]:
-        """Return how often the peer broke which rule."""
+        """Return how often the peer committed each fault."""
         rating = self._ratings.get(peer)
         return dict(rating.seen) if rating else {}
 
     def ban(self, peer: EndpointId, now: float) -> Ban | None:
-        """Return the ban in force."""
+        """Return the peer's current ban."""
         rating = self._ratings.get(peer)
         return rating.ban if rating and rating.ban and now < rating.ban.until else None
 
     def bans(self, now: float) -> dict[EndpointId, Ban]:
-        """Return all bans in force."""
+        """Return all current bans."""
         return {peer: ban for peer in self._ratings if (ban := self.ban(peer, now))}
 
     def connected(self, peer: EndpointId, now: float) -> None:
-        """Begin to count the time together."""
+        """Start counting the peer's connected time."""
         self._rating(peer, now).since = now
 
     def disconnected(self, peer: EndpointId, now: float) -> None:
-        """End it; peers without a word for ``KEPT_S`` are forgotten, unless they are banned."""
+        """Stop counting. Forget disconnected peers without activity for ``KEPT_S``, except banned ones."""
         if peer in self._ratings:
             self._rating(peer, now).since = inf
         for other, rating in list(self._ratings.items()):
@@ -119,18 +119,18 @@ class Score:
                 del self._ratings[other]
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Note a message that nobody else had brought before."""
+        """Count a message that this peer delivered first."""
         rating = self._ratings.get(peer)
         if rating:
             rating.heard_at = now
-            rating.messages += 1  # fades with the older ones: this is called for every message
+            rating.messages += 1  # without ``fade``, which is too slow to call for every message
 
     def broke(
         self, peer: EndpointId, fault: Fault, now: float, *, count: int = 1, weight: int = 0
     ) -> Ban | None:
-        """Note a rule broken ``count`` times; return the ban if this was one too many.
+        """Count a fault ``count`` times; return the ban if the peer is banned for it.
 
-        ``weight`` is what the application thinks of the peer, -100 to 100: it is added to the score.
+        ``weight`` is the application's opinion of the peer, -100 to 100. It is added to the score.
         """
         rating = self._rating(peer, now)
         rating.seen[fault] = rating.seen.get(fault, 0) + count
@@ -141,18 +141,18 @@ class Score:
         length = min(LONGEST_BAN_S, FIRST_BAN_S * 2.0 ** (times - 1))
         spread = 1 - BAN_SPREAD + 2 * BAN_SPREAD * self._rng.random()
         rating.ban = Ban(fault, now + min(LONGEST_BAN_S, length * spread), times)
-        rating.faults = 0.0  # it has its punishment, and begins anew afterwards
+        rating.faults = 0.0  # the ban settles them: the peer starts again afterwards
         return rating.ban
 
     def pardon(self, peer: EndpointId) -> None:
-        """Forget everything against the peer."""
+        """Remove the peer's ban and its faults."""
         rating = self._ratings.get(peer)
         if rating:
             rating.ban, rating.faults = None, 0.0
             rating.seen.clear()
 
     def restore(self, bans: Iterable[tuple[EndpointId, Ban]], now: float) -> None:
-        """Take the bans of the last run."""
+        """Restore the bans of the last run."""
         for peer, ban in bans:
             self._rating(peer, now).ban = ban
 

@@ -1,12 +1,12 @@
-"""What became of questions to servers: counted for all, and for each server how often it failed in a row."""
+"""Counters for queries to servers: totals, and the consecutive failures of each server."""
 
 from __future__ import annotations
 
-MAX_SERVERS = 32  # ours: a configuration names a few; those that were asked last are remembered
+MAX_SERVERS = 32  # our limit; a configuration has a few servers, and the latest queried ones are kept
 
 
 class Tally:
-    """Plain numbers that only grow. Cancelled questions are neither ``ok`` nor ``failed``."""
+    """Counters that only grow. Cancelled queries are neither ``ok`` nor ``failed``."""
 
     __slots__ = ("failed", "failing", "last_error", "ok", "ok_at", "queries")
 
@@ -19,23 +19,23 @@ class Tally:
         self.failing: dict[str, int] = {}  # server -> failures since its last answer
 
     def asked(self) -> None:
-        """A question is on its way."""
+        """Count a query that is being sent."""
         self.queries += 1
 
     def answered(self, server: str, now: float) -> None:
-        """The server answered, be it that there is nothing."""
+        """Count an answer, even if it says that nothing was found."""
         self.ok += 1
         self.ok_at = now
         self._note(server, 0)
 
     def missed(self, server: str, error: str) -> None:
-        """The server could not be asked, refused or stayed silent; ``error`` is a kind."""
+        """Count a failure: the server was unreachable, refused or did not answer. ``error`` is its kind."""
         self.failed += 1
         self.last_error = error
         self._note(server, self.failing.get(server, 0) + 1)
 
     def forget(self) -> None:
-        """Other servers are asked from now on; the numbers stay."""
+        """Forget the servers, because other ones are used from now on. The totals stay."""
         self.failing.clear()
 
     def _note(self, server: str, failures: int) -> None:

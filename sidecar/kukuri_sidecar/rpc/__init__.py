@@ -1,5 +1,5 @@
-"""The contract with the host: structs, methods, events, stdio. Knows JSON; knows no sockets.
+"""JSON-RPC interface to the host application: structs, methods, events and stdio. It uses no sockets.
 
-``stdio``, ``dispatch``, ``server`` and ``node_task`` run on plain asyncio: the first answer leaves before
-anyio is imported, and asyncio's pipe transport is what makes a round trip cheap. anyio begins with the node.
+``stdio``, ``dispatch``, ``server`` and ``node_task`` use plain asyncio: the first answer is sent before anyio
+is imported, and asyncio's pipe transport keeps round trips cheap. The node and everything below it use anyio.
 """

@@ -1,16 +1,17 @@
-"""Claims fds 0 and 1 for the wire. Imports next to nothing, so that it can come before everything else."""
+"""Reserves file descriptors 0 and 1 for JSON-RPC. Imports almost nothing, so that it can run first."""
 
 from __future__ import annotations
 
 import os
 import stat
+import sys
 
 
 def claim() -> tuple[int, int]:
-    """Take stdin and stdout away from everybody else; returns the private descriptors.
+    """Move stdin and stdout to private descriptors, and return those.
 
-    fd 0 becomes the null device and fd 1 becomes stderr, so a stray print, a C library or a child process can
-    neither eat requests nor tear frames. Raises OSError when there is no stdin or stdout.
+    fd 0 becomes the null device and fd 1 becomes stderr, so that a stray print, a C library or a child
+    process can neither consume requests nor corrupt frames. Raises OSError when there is no stdin or stdout.
     """
     try:
         os.fstat(2)
@@ -23,14 +24,14 @@ def claim() -> tuple[int, int]:
 
 
 def are_pipes(*fds: int) -> bool:
-    """Say whether the loop can wait for these: pipes and sockets, on POSIX."""
+    """Return whether the event loop can wait for these descriptors: pipes and sockets on POSIX."""
     modes = [os.fstat(fd).st_mode for fd in fds]
     return os.name == "posix" and all(stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode) for mode in modes)
 
 
 def _private(fd: int) -> int:
-    """Duplicate to a close-on-exec descriptor beyond the standard three."""
-    if os.name != "posix":
+    """Duplicate to a close-on-exec descriptor above the standard three."""
+    if sys.platform == "win32":
         return os.dup(fd)
     import fcntl
 

@@ -1,9 +1,9 @@
-"""JSON-RPC 2.0 requests: split batches, limit, cancel, answer each exactly once.
+"""JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-The only user of jsonrpcserver. The library alone fails 7 of our 22 conformance cases and costs 83 ms to
-import, so everything around the call of a method is ours, and it can be replaced in ``_through_library``. It
-is for methods that wait: early and plain ones answer in the pass in which they were read. Uses asyncio, not
-anyio: so does the library, and the first answer leaves before anyio is imported.
+Only this module uses jsonrpcserver. The library alone fails 7 of our 22 conformance cases and takes 83 ms to
+import, so it only calls the methods that wait, in ``_through_library``, where it can be replaced; early and
+plain methods are answered as soon as they are read. This module uses asyncio instead of anyio because the
+library does, and because the first answer is sent before anyio is imported.
 """
 
 from __future__ import annotations
@@ -12,13 +12,11 @@ import asyncio
 import inspect
 import logging
 import os
-import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import cache, partial
-from importlib.util import find_spec
 from types import ModuleType
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol
 
 from msgspec import Raw
 
@@ -31,45 +29,46 @@ from kukuri_sidecar.errors import (
     ParseError,
     SidecarError,
 )
+from kukuri_sidecar.left_out import left_out
 from kukuri_sidecar.rpc.framing import Frame
 from kukuri_sidecar.rpc.messages import answer, classify, failure, id_of, parse
 from kukuri_sidecar.rpc.registry import Call, Id, Params
-from kukuri_sidecar.stand_ins import stand_ins
 
-MAX_BATCH = 50  # api.md section 2
-MAX_EXECUTING = 32  # api.md section 2
-MAX_WAITING = 256  # api.md section 2
-MAX_HELD_BYTES = 8 << 20  # ours: 288 requests of 1 MiB would be 300 MB; beyond it stdin is not read
+MAX_BATCH = 50
+MAX_EXECUTING = 32
+MAX_WAITING = 256
+MAX_HELD_BYTES = 8 << 20  # 288 requests of 1 MiB would take 300 MB; above this limit stdin is not read
 
-_CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}  # as in LSP, as in MCP
+_CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}  # of LSP and of MCP
 
 _log = logging.getLogger(__name__)
 
 
 class Handler(Protocol):
-    """A method: checks the params, returns encoded JSON or an awaitable of it."""
+    """A method: checks the params and returns encoded JSON, or an awaitable of it."""
 
     @property
     def early(self) -> bool:
-        """Say whether it is served in every state, before anything else and without the library."""
+        """Return whether it is served in every state, immediately and without the library."""
         ...
 
     @property
     def is_plain(self) -> bool:
-        """Say whether the call itself returns the result, never an awaitable."""
+        """Return whether the call returns the result itself, never an awaitable."""
         ...
 
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
-        """Perform one request; SidecarError is an answer, any other exception a bug."""
+        """Execute one request. A SidecarError is an answer, any other exception a bug."""
         ...
 
 
 class Dispatcher:
     """Turns frames into answers.
 
-    ``send`` takes an answer. ``wake`` is called when a request that was in flight has ended: there may be
-    room again. ``may_start`` says whether more answers may be produced. ``refuse`` says why a method is not
-    served right now, ``on_error`` hears of the errors of known methods.
+    ``send`` writes an answer. ``wake`` is called when a pending request has ended and there may be room for
+    more. ``may_start`` returns whether more answers may be produced. ``refuse`` returns the error for a
+    method that is not available at present. ``on_error`` is called with the method name and the error of each
+    failed request.
     """
 
     def __init__(
@@ -90,7 +89,7 @@ class Dispatcher:
         self._may_start = may_start
         self._refuse = refuse
         self._on_error = on_error
-        self._requests: set[_Request] = set()  # what executes or waits
+        self._requests: set[_Request] = set()  # executing and waiting ones
         self._by_id: dict[tuple[type, Id], _Request] = {}
         self._waiting: deque[_Request] = deque()
         self._executing = 0
@@ -103,11 +102,11 @@ class Dispatcher:
 
     @property
     def has_room(self) -> bool:
-        """Say whether another frame may be received."""
+        """Return whether another frame may be received."""
         return self._held_bytes < MAX_HELD_BYTES
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of the bounds: name -> (used, limit)."""
         return {
             "requests_executing": (self._executing, MAX_EXECUTING),
             "requests_waiting": (len(self._waiting), MAX_WAITING),
@@ -115,11 +114,11 @@ class Dispatcher:
         }
 
     async def idle(self) -> None:
-        """Wait until nothing executes or waits."""
+        """Wait until no request executes or waits."""
         await self._idle.wait()
 
     def receive(self, frame: Frame) -> None:
-        """Take one frame; what can be answered at once is sent before this returns."""
+        """Process one frame. Answers that need no waiting are sent before this returns."""
         try:
             message = parse(frame)
         except ParseError as exc:
@@ -136,16 +135,16 @@ class Dispatcher:
             self._send(self._failure(None, InvalidRequest(reason, reason=reason)))
 
     def pump(self) -> None:
-        """Start waiting requests; call it when more answers may be produced."""
+        """Start waiting requests; to be called when more answers may be produced."""
         if self._is_pumping or not self._waiting:
-            return  # a refused request ends inside the loop below; no recursion of 256 levels
+            return  # a refused request ends inside the loop below, which must not recurse 256 levels deep
         self._is_pumping = True
         while self._waiting and self._executing < MAX_EXECUTING and self._may_start():
             self._start(self._waiting.popleft())
         self._is_pumping = False
 
     def cancel_all(self, but: Call | None = None) -> None:
-        """Cancel whatever executes or waits; all of it is answered."""
+        """Cancel all executing and waiting requests except ``but``; each of them is still answered."""
         for request in tuple(self._requests):
             if request.call is not but:
                 self._cancel(request)
@@ -155,7 +154,7 @@ class Dispatcher:
     def _one(self, message: object, reply: _Reply, size: int) -> None:
         kind = classify(message)
         if kind == "answer":
-            return reply(None, ())  # we never ask
+            return reply(None, ())  # the sidecar sends no requests that could be answered
         if kind == "invalid" or not isinstance(message, dict):
             reason = "not a JSON-RPC 2.0 request"
             return reply(self._failure(id_of(message), InvalidRequest(reason, reason=reason)), ())
@@ -190,7 +189,7 @@ class Dispatcher:
         self._run(request, _await_early(request, outcome))
 
     def _is_next(self) -> bool:
-        """Say whether everything that came before has begun: then what needs no task keeps the order too."""
+        """Return whether all earlier requests have begun: only then a call without a task keeps the order."""
         return self._may_start() and (not self._requests or all(one.has_begun for one in self._requests))
 
     def _admit(self, request: _Request) -> None:
@@ -208,7 +207,7 @@ class Dispatcher:
     # --- From request to answer
 
     def _track(self, request: _Request) -> None:
-        """Take note of a request that is not answered at once; ``_finish`` forgets it."""
+        """Register a request that is not answered at once; ``_finish`` removes it."""
         self._requests.add(request)
         self._idle.clear()
         self._held_bytes += request.size
@@ -216,7 +215,7 @@ class Dispatcher:
             self._by_id[request.key] = request
 
     def _start(self, request: _Request) -> None:
-        error = self._refuse(request.handler)  # again: the answer may have changed while it waited
+        error = self._refuse(request.handler)  # again, as the state may have changed while it waited
         if error is not None:
             return self._finish(request, error)
         self._executing += 1
@@ -229,7 +228,7 @@ class Dispatcher:
         request.task = task
 
     def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        if task.cancelled():  # perhaps before its first step: nothing inside could answer
+        if task.cancelled():  # possibly before its first step, so that no code inside could answer
             return self._finish(request, Cancelled("request was cancelled"))
         exc = task.exception()
         self._finish(request, task.result() if exc is None else _as_error(exc, request.name))
@@ -279,26 +278,26 @@ class Dispatcher:
 
 
 class _Reply(Protocol):
-    """Takes the answer of a request, or None, and the calls that it concludes."""
+    """Takes the answer of a request, or None, and the calls that it completes."""
 
     def __call__(self, body: bytes | None, calls: Sequence[Call], /) -> None: ...
 
 
 def _unheard(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
-    """Conclude a notification: nobody hears its answer."""
+    """Complete a notification, which gets no answer."""
     reply(None, calls)
 
 
 def _key(call: Call) -> tuple[type, Id] | None:
-    """Name a request by its id: 1 and 1.0 are equal in Python and different in JSON; null names nothing."""
+    """Return the key of a request: 1 and 1.0 are equal in Python but different in JSON; null has no key."""
     return None if call.request_id is None else (type(call.request_id), call.request_id)
 
 
 class _Request:
     """One request or notification that is not answered at once."""
 
-    task: asyncio.Task[Any] | None = None  # Any: ours, later the library's
-    has_begun = False  # the method was called, and acted as far as it can without waiting
+    task: asyncio.Task[Any] | None = None  # Any: our task, later the library's
+    has_begun = False  # the method was called, and has run until its first wait
     is_executing = False
 
     def __init__(
@@ -314,7 +313,7 @@ class _Request:
 
 
 class _Batch:
-    """Collects the answers of a batch in the order of its requests; sends one array, or nothing."""
+    """Collects the answers of a batch in the order of its requests, and sends one array or nothing."""
 
     def __init__(self, size: int, reply: _Reply) -> None:
         self._bodies: list[bytes | None] = [None] * size
@@ -334,37 +333,17 @@ class _Batch:
         return take
 
 
-class _NoValidator:
-    """Stands where jsonrpcserver makes a validator of JSON schemas: ours is ``messages.classify``."""
-
-    def __init__(self, schema: object) -> None:
-        pass
-
-    @staticmethod
-    def check_schema(schema: object) -> None:
-        """Accept the library's own schema unread."""
-
-    def validate(self, request: object) -> None:
-        """Refuse to validate, so that nobody relies on it."""
-        raise NotImplementedError("jsonrpcserver validates nothing here")
-
-
 @cache
 def load_library() -> ModuleType:
-    """Import jsonrpcserver, 15 ms; the first method that needs it would do so otherwise."""
-    oslash = getattr(find_spec("oslash"), "submodule_search_locations", ())
+    """Import jsonrpcserver without its unused parts: synchronous functions, HTTP server and jsonschema."""
+    synchronous = (
+        "default_deserializer default_validator dispatch dispatch_to_response dispatch_to_serializable"
+    )
     unused: dict[str, dict[str, object]] = {
-        "http.server": {"BaseHTTPRequestHandler": object, "HTTPServer": object},
-        "importlib.resources": {
-            "read_text": lambda _package, _name: "{}"
-        },  # for the schema; it knows zip files
-        "jsonschema": {},
-        "jsonschema.validators": {"validator_for": lambda _schema: _NoValidator},
-        "oslash": {"__path__": oslash},  # only the monad that is asked for
-        "typing_extensions": {"runtime_checkable": runtime_checkable},
+        "jsonrpcserver.main": dict.fromkeys(synchronous.split()),
+        "jsonrpcserver.server": {"serve": None},
     }
-    with stand_ins(unused), warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # 5.0.9 reads its schema in an outdated way
+    with left_out(unused):
         import jsonrpcserver
     return jsonrpcserver
 
@@ -378,12 +357,12 @@ async def _await_early(request: _Request, outcome: Awaitable[Raw]) -> Raw | Side
 
 
 async def _through_library(request: _Request) -> Raw | SidecarError:
-    """Call the method by way of jsonrpcserver, which hands our params, result and error through unchanged."""
+    """Call the method by jsonrpcserver, which passes our params, result and error on unchanged."""
     library = load_library()
 
     async def method(call: Call, /, *args: object, **kwargs: object) -> Any:  # Any: the library's Result
-        # The library runs this as a task of its own. Cancelling that one, not the one around it, leaves the
-        # last word to the method: it may still finish, or say outcome_unknown.
+        # The library runs this as a separate task. Cancelling that task, not the one around it, leaves the
+        # decision to the method: it may still finish, or report outcome_unknown.
         request.task = asyncio.current_task()
         request.has_begun = True
         try:
@@ -410,7 +389,7 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
     return outcome
 
 
-# The library asks for a method's signature at every call; working it out is a seventh of a publish.
+# The library asks for a method's signature at every call; computing it takes a seventh of a publish's time.
 _ANY_PARAMS = inspect.signature(lambda call, /, *args, **kwargs: None)
 
 
@@ -425,7 +404,7 @@ def _unchanged(value: Any) -> Any:  # Any: the library's own signature
 
 
 def _as_error(exc: BaseException, name: str) -> SidecarError:
-    """Return what the host may see of an exception; unknown ones are logged, their text stays inside."""
+    """Convert an exception for the answer; unknown ones are logged, and their text is not sent."""
     if isinstance(exc, SidecarError):
         return exc
     error_id = os.urandom(4).hex()

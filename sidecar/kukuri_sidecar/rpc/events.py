@@ -1,4 +1,4 @@
-"""Every event of the contract, api.md section 5: what an ``event`` notification can say."""
+"""All events of the API, which are sent as ``event`` notifications."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from kukuri_sidecar.figures import Overall, State
-from kukuri_sidecar.rpc.forms import (
+from kukuri_sidecar.rpc.common_types import (
     Address,
     CheckId,
     CheckStatus,
@@ -27,11 +27,14 @@ from kukuri_sidecar.rpc.forms import (
 
 
 class EventHeader(Struct):
-    """What every event starts with; the fields of its type follow in the same object."""
+    """The fields that every event starts with; those of its type follow in the same object."""
 
-    subscription: Annotated[int, Meta(description="The subscription it belongs to.")]
-    seq: Annotated[int, Meta(description="Number within the subscription, from 1.")]
-    ts_ms: Annotated[int, Meta(description="Unix time.")]
+    subscription: Annotated[
+        int,
+        Meta(description="Number of the subscription that the event belongs to, from `events.subscribe`."),
+    ]
+    seq: Annotated[int, Meta(description="Number of the event within its subscription, counted from 1.")]
+    ts_ms: Annotated[int, Meta(description="Unix time of the event in milliseconds.")]
 
 
 class Event(Struct, tag_field="type"):
@@ -39,195 +42,386 @@ class Event(Struct, tag_field="type"):
 
 
 class NodeChangedEvent(Event, tag="node.changed"):
-    """Addresses, relay, `online`, `udp_blocked` or NAT verdict changed (debounced 500 ms)."""
+    """Addresses, relay or network state of this node have changed.
 
-    endpoint_id: EndpointIdHex
-    online: Annotated[Online, Meta(description="How far our packets are known to get.")]
-    udp_blocked: Annotated[bool, Meta(description="No UDP gets through here: only relays lead to peers.")]
-    bound: Annotated[list[str], Meta(description="Local UDP sockets, `host:port`.")]
-    addresses: Annotated[list[Address], Meta(description="Where we can be reached, as far as known.")]
-    relay_url: Annotated[str | None, Meta(description="Our home relay.")]
-    nat: Annotated[Nat, Meta(description="What kind of NAT is between us and the network.")]
-    alpns: Annotated[list[str], Meta(description="Protocols we accept.")]
+    The fields are the same as in the result of `node.info`. At most one such event is sent per second.
+    """
+
+    endpoint_id: Annotated[
+        EndpointIdHex, Meta(description="Endpoint id of this node: its public key, by which others know it.")
+    ]
+    online: Annotated[
+        Online,
+        Meta(
+            description="`online`: a peer or relay on the internet is connected. `local_only`: there is a "
+            "network, but no such connection yet. `offline`: no network."
+        ),
+    ]
+    udp_blocked: Annotated[
+        bool,
+        Meta(
+            description="true: this network lets no UDP through, so peers can be reached only through relays "
+            "(`relay.urls`)."
+        ),
+    ]
+    bound: Annotated[list[str], Meta(description="Local UDP sockets, as `host:port`.")]
+    addresses: Annotated[
+        list[Address], Meta(description="Addresses at which others may be able to dial this node directly.")
+    ]
+    relay_url: Annotated[
+        str | None, Meta(description="URL of the relay through which others can reach this node; null: none.")
+    ]
+    nat: Annotated[
+        Nat,
+        Meta(
+            description="NAT between this node and the internet. `none`: it has a public address. "
+            "`endpoint_independent`: one public port for all peers, so hole punching usually works. "
+            "`address_dependent`: another port for each peer, so it usually fails. `unknown`: not "
+            "determined yet."
+        ),
+    ]
+    alpns: Annotated[list[str], Meta(description="Protocols (ALPN) that this node accepts.")]
     version: Annotated[str, Meta(description="Version of the sidecar.")]
-    api_version: Annotated[int, Meta(description="The contract this process speaks.")]
+    api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
 
 
 class PeerStateEvent(Event, tag="peer.state"):
-    """A peer's connection state or path changed."""
+    """A peer was connected or disconnected, is being dialled, or is now reached in another way.
 
-    endpoint_id: EndpointIdHex
-    state: Annotated[PeerState, Meta(description="`connected`: an authenticated live connection.")]
-    path: Annotated[Path | None, Meta(description="How datagrams travel.")]
-    rtt_ms: Annotated[int | None, Meta(description="Smoothed round trip time.")]
-    reason: Annotated[str | None, Meta(description="An error kind or a close reason.")]
+    At most one such event is sent per peer and second, with the latest state.
+    """
+
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the peer.")]
+    state: Annotated[
+        PeerState,
+        Meta(
+            description="`connected`: a live connection with a verified identity. `connecting`: being "
+            "dialled. `disconnected`: no connection."
+        ),
+    ]
+    path: Annotated[
+        Path | None,
+        Meta(
+            description="`direct`: packets go straight to the peer. `relay`: they go through a relay. null: "
+            "not connected."
+        ),
+    ]
+    rtt_ms: Annotated[
+        int | None,
+        Meta(
+            description="Smoothed round-trip time in milliseconds; null: not connected or not measured yet."
+        ),
+    ]
+    reason: Annotated[
+        str | None,
+        Meta(
+            description="Why the peer is disconnected: the error kind of a failed dial, or `closed` (by the "
+            "peer), `idle` (it stopped answering), `reset` (it was restarted) or `local` (closed by this "
+            "node). Otherwise null."
+        ),
+    ]
 
 
 class TopicStateEvent(Event, tag="topic.state"):
-    """A topic changed its state."""
+    """The state of a topic or its number of neighbours has changed.
+
+    At most one such event is sent per topic and second, with the latest state.
+    """
 
     topic_id: TopicIdHex
-    state: Annotated[TopicState, Meta(description="`joined` means at least one neighbour.")]
-    neighbors: Annotated[int, Meta(description="Gossip neighbours.")]
-    next_attempt_at_ms: Annotated[int | None, Meta(description="Unix time of the next attempt.")]
-    reason: Annotated[str | None, Meta(description="An error kind or a close reason.")]
+    state: Annotated[
+        TopicState,
+        Meta(
+            description="`joining`: looking for the first neighbour. `joined`: there is at least one "
+            "neighbour. `isolated`: no neighbour at the moment; the search continues. `paused` and "
+            "`left`: after `topic.leave`."
+        ),
+    ]
+    neighbors: Annotated[int, Meta(description="Number of gossip neighbours.")]
+    next_attempt_at_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds of the next attempt to find a neighbour; null: none is "
+            "scheduled, or one is under way."
+        ),
+    ]
+    reason: Annotated[
+        str | None,
+        Meta(
+            description="Why there is no neighbour: an error kind, or the `reason` of the last "
+            "`topic.neighbor_down`. null: no reason is known or needed."
+        ),
+    ]
 
 
 class HealthChangedEvent(Event, tag="health.changed"):
-    """The overall verdict, `online` or a component's state changed; `health.get` tells the rest."""
+    """The health of the node or of one of its components has changed. `health.get` returns the details."""
 
-    overall: Annotated[Overall, Meta(description="As in `health.get`.")]
-    online: Annotated[Online, Meta(description="How far our packets are known to get.")]
-    changed: Annotated[dict[str, State], Meta(description="By component: its new state.")]
+    overall: Annotated[Overall, Meta(description="Health of the whole node, as in `health.get`.")]
+    online: Annotated[Online, Meta(description="Network state, as in `health.get`.")]
+    changed: Annotated[
+        dict[str, State],
+        Meta(description="The new state of each component that has changed, by its name in `health.get`."),
+    ]
 
 
 class DiagnosticsResultEvent(Event, tag="diagnostics.result"):
-    """One check of a `diagnostics.run` that is under way."""
+    """One check of a running `diagnostics.run` is finished. The fields are the same as in its result."""
 
-    request_id: Annotated[str | int | None, Meta(description="The request that asked for it.")]
-    id: Annotated[CheckId, Meta(description="Which check.")]
-    status: Annotated[CheckStatus, Meta(description="`skipped`: there is nothing to judge by.")]
-    evidence: Annotated[str, Meta(description="What was seen.")]
-    advice_id: Annotated[str | None, Meta(description="Never changes its meaning.")]
-    advice: Annotated[str | None, Meta(description="English text for a person.")]
+    request_id: Annotated[str | int | None, Meta(description="`id` of the `diagnostics.run` request.")]
+    id: Annotated[CheckId, Meta(description="The check.")]
+    status: Annotated[
+        CheckStatus,
+        Meta(
+            description="`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the "
+            "check does not apply, or an earlier problem prevents it."
+        ),
+    ]
+    evidence: Annotated[str, Meta(description="What was observed, as English text.")]
+    advice_id: Annotated[
+        str | None,
+        Meta(description="Stable name of the advice, for translations; null if there is nothing to do."),
+    ]
+    advice: Annotated[
+        str | None, Meta(description="What the user can do, as English text; null if there is nothing to do.")
+    ]
 
 
 class SourceChangedEvent(Event, tag="discovery.source"):
-    """A way to find endpoints came into another state."""
+    """The health of a discovery source has changed."""
 
-    source: Annotated[Literal["dht", "dns", "pkarr", "local"], Meta(description="Which one.")]
-    state: Annotated[State, Meta(description="As of the component in `health.get`.")]
-    detail: Annotated[str, Meta(description="English text for a person.")]
-    last_error: Annotated[str | None, Meta(description="Error kind, while something is wrong.")]
+    source: Annotated[
+        Literal["dht", "dns", "pkarr", "local"],
+        Meta(
+            description="The source: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays) or `local` (local "
+            "network)."
+        ),
+    ]
+    state: Annotated[State, Meta(description="Its new state, as in `health.get`.")]
+    detail: Annotated[str, Meta(description="Explanation, as English text.")]
+    last_error: Annotated[
+        str | None, Meta(description="Error kind while there is a problem, otherwise null.")
+    ]
 
 
 class PeerFoundEvent(Event, tag="discovery.peer_found"):
-    """A source delivered something new; who is at a rendezvous address is learnt in the handshake."""
+    """A discovery source has found addresses of a peer, or a possible member of a topic.
 
-    endpoint_id: Annotated[EndpointIdHex | None, Meta(description="null: not known yet.")]
-    source: Annotated[
-        Literal["rendezvous", "dht", "dns", "local", "pkarr", "provider"], Meta(description="Who found it.")
+    The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done.
+    """
+
+    endpoint_id: Annotated[
+        EndpointIdHex | None,
+        Meta(
+            description="Endpoint id of the peer; null if only its address is known, as its id is learnt "
+            "when it is dialled."
+        ),
     ]
-    addresses: Annotated[list[str], Meta(description="Where to dial.")]
-    relay_urls: Annotated[list[str], Meta(description="Relays to dial through.")]
-    topic_id: Annotated[TopicIdHex | None, Meta(description="The topic that was searched for.")]
-    request_id: Annotated[str | int | None, Meta(description="The request that asked for it.")]
+    source: Annotated[
+        Literal["rendezvous", "dht", "dns", "local", "pkarr", "provider"],
+        Meta(description="The source that found it; `rendezvous`: the search for members of a topic."),
+    ]
+    addresses: Annotated[list[str], Meta(description="Addresses at which it may be dialled, as `host:port`.")]
+    relay_urls: Annotated[list[str], Meta(description="URLs of the relays through which it may be dialled.")]
+    topic_id: Annotated[
+        TopicIdHex | None,
+        Meta(description="The topic whose members were searched for; null for a search by endpoint id."),
+    ]
+    request_id: Annotated[
+        str | int | None,
+        Meta(
+            description="`id` of the `discovery.resolve` request that asked for it; null if the node "
+            "searched by itself."
+        ),
+    ]
 
 
 class ProviderRequestEvent(Event, tag="provider.request"):
-    """A provider of the host is asked something: answer by `provider.respond`."""
+    """A question to a provider that the application has registered. Answer it with `provider.respond`."""
 
-    request_id: Annotated[int, Meta(description="Number of the question.")]
-    provider: Annotated[str, Meta(description="Name of the provider that is asked.")]
-    kind: Annotated[ProviderKind, Meta(description="What is asked.")]
+    request_id: Annotated[int, Meta(description="Number of the question, for `provider.respond`.")]
+    provider: Annotated[str, Meta(description="Name of the provider.")]
+    kind: Annotated[
+        ProviderKind,
+        Meta(
+            description="`resolve`: find addresses of `endpoint_id`. `publish`: store `ticket`. "
+            "`rendezvous`: find members of `topic_id`. `admission`: decide whether `endpoint_id` may "
+            "connect."
+        ),
+    ]
     endpoint_id: Annotated[
         EndpointIdHex,
         Meta(
-            description="`resolve`: whose addresses are wanted; `admission`: who wants to come in; otherwise "
-            "our own id."
+            description="For `resolve`: the endpoint to find. For `admission`: the peer that wants to "
+            "connect. Otherwise: this node."
         ),
     ]
-    topic_id: Annotated[TopicIdHex | None, Meta(description="`rendezvous`: whose members are wanted.")]
+    topic_id: Annotated[
+        TopicIdHex | None,
+        Meta(description="For `rendezvous`: the topic whose members are wanted. Otherwise null."),
+    ]
     ticket: Annotated[
         str | None,
         Meta(
-            description="`publish`: what to hand out to whoever asks for our id; `rendezvous`: what to hand "
-            "out to other members; `admission`: where the peer comes from. null: nothing may be said of us."
+            description="For `publish`: the ticket of this node, for everybody who asks for its id. For "
+            "`rendezvous`: the same, for other members of the topic. For `admission`: id and address of "
+            "the peer. null: for `resolve`, or if `publish.provider` permits no address; then delete a "
+            "stored ticket."
         ),
     ]
-    timeout_ms: Annotated[int, Meta(description="How long an answer is waited for.")]
+    timeout_ms: Annotated[int, Meta(description="Milliseconds until the question expires.")]
 
 
 class PublishedEvent(Event, tag="discovery.published"):
-    """Our record was published in a sink, or could not be."""
+    """The addresses of this node were published so that others can find it, or this has failed."""
 
-    sink: Annotated[Sink, Meta(description="Where.")]
-    ok: Annotated[bool, Meta(description="It is there.")]
-    error: Annotated[str | None, Meta(description="Error kind of the failure.")]
-    next_at_ms: Annotated[int | None, Meta(description="Unix time of the next publication.")]
+    sink: Annotated[
+        Sink,
+        Meta(
+            description="Where: `dht` (Mainline DHT), `pkarr` (pkarr relays), `local` (local network) or "
+            "`provider` (registered providers)."
+        ),
+    ]
+    ok: Annotated[bool, Meta(description="true: the record is stored there.")]
+    error: Annotated[str | None, Meta(description="Error kind of the failure; null after a success.")]
+    next_at_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds of the next publication; null if none is scheduled."),
+    ]
 
 
 class NeighborUpEvent(Event, tag="topic.neighbor_up"):
-    """A peer became our gossip neighbour."""
+    """A peer has become a gossip neighbour in a topic: messages are exchanged with it directly."""
 
     topic_id: TopicIdHex
-    endpoint_id: EndpointIdHex
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the neighbour.")]
     reason: Annotated[None, Meta(description="Always null.")] = None
 
 
 class NeighborDownEvent(Event, tag="topic.neighbor_down"):
-    """A peer is no longer our gossip neighbour."""
+    """A peer is no longer a gossip neighbour in a topic. It may still be a member."""
 
     topic_id: TopicIdHex
-    endpoint_id: EndpointIdHex
-    reason: Annotated[NeighborDownReason, Meta(description="Who or what ended it.")]
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the former neighbour.")]
+    reason: Annotated[
+        NeighborDownReason,
+        Meta(
+            description="`left`: it left the topic. `connection_lost`: its connection ended. `evicted`: this "
+            "node replaced or blocked it. `evicted_us`: it replaced this node. `local`: this node left "
+            "the topic."
+        ),
+    ]
 
 
 class TopicMessageEvent(Event, tag="topic.message"):
-    """A message, once. Order is kept per neighbour; per author only in `signed` mode.
+    """A message of another member has arrived. Each message is delivered once.
 
-    There a message waits up to 200 ms for an earlier one of its author. A jump of `author_seq` within one
-    `author_session` means that the messages between are lost, or late: they still come when they arrive.
+    Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode
+    `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then
+    jumps within one `author_session`, the messages between are lost or late; late ones are still delivered.
     """
 
     topic_id: TopicIdHex
-    message_id: MessageIdHex
-    payload_b64: Annotated[bytes, Meta(description="The payload, standard base64 with padding.")]
-    delivered_from: Annotated[EndpointIdHex, Meta(description="The neighbour who handed it to us.")]
-    scope: Annotated[Literal["swarm", "neighbors"], Meta(description="How far it was sent.")]
-    round: Annotated[int | None, Meta(description="Hops it came; null for scope `neighbors`.")]
-    author: Annotated[EndpointIdHex | None, Meta(description="Signer of the envelope, when verified.")]
-    verified: Annotated[bool, Meta(description="A signature was checked.")]
+    message_id: Annotated[MessageIdHex, Meta(description="Id of the message, the same for all members.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    delivered_from: Annotated[
+        EndpointIdHex,
+        Meta(description="The neighbour that passed the message on; it need not be the author."),
+    ]
+    scope: Annotated[
+        Literal["swarm", "neighbors"],
+        Meta(
+            description="`swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the "
+            "sender."
+        ),
+    ]
+    round: Annotated[
+        int | None,
+        Meta(
+            description="Number of peers that have passed the message on before it arrived; null for scope "
+            "`neighbors`."
+        ),
+    ]
+    author: Annotated[
+        EndpointIdHex | None,
+        Meta(
+            description="Endpoint id of the author, proven by a signature; null if the message is not signed."
+        ),
+    ]
+    verified: Annotated[bool, Meta(description="true: the message was signed, and the signature is valid.")]
     author_session: Annotated[
-        int | None, Meta(description="Random number of the author's process, when verified.")
+        int | None,
+        Meta(
+            description="Random number that the author's process has chosen at its start; null if the "
+            "message is not signed."
+        ),
     ]
     author_seq: Annotated[
         int | None,
-        Meta(description="The author's own count in this topic and session, from 1 without gaps."),
+        Meta(
+            description="Number of the message among those of its author in this topic and session, counted "
+            "from 1 without gaps; null if the message is not signed."
+        ),
     ]
 
 
 class TopicInvalidEvent(Event, tag="topic.invalid"):
-    """Messages were refused: told for the first and every 100th of the topic."""
+    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message."""
 
     topic_id: TopicIdHex
-    count: Annotated[int, Meta(description="Refused messages of the topic so far.")]
+    count: Annotated[int, Meta(description="Number of messages rejected in this topic so far.")]
     reason: Annotated[
         str,
         Meta(
-            description="Of this one: `unsigned`, `malformed`, `expired`, `from_the_future`, `replayed`, "
-            "`bad_signature` or `too_many`."
+            description="Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, "
+            "`expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 "
+            "s), `replayed`, `bad_signature` or `too_many` (its author sends more than 50 per second)."
         ),
     ]
-    delivered_from: Annotated[EndpointIdHex, Meta(description="The neighbour who handed it to us.")]
+    delivered_from: Annotated[
+        EndpointIdHex, Meta(description="The neighbour that passed it on; it need not be the author.")
+    ]
 
 
 class TopicPublishedEvent(Event, tag="topic.published"):
-    """Fate of a message published with `confirm`, or of a queued one."""
+    """Whether neighbours have received a message that was published with `confirm`, or that was queued."""
 
     topic_id: TopicIdHex
-    message_id: MessageIdHex
+    message_id: Annotated[
+        MessageIdHex, Meta(description="Id of the message, from the result of `topic.publish`.")
+    ]
     state: Annotated[
         Literal["acked", "expired", "failed"],
-        Meta(description="`acked`: acknowledged by at least min(2, n) neighbours."),
+        Meta(
+            description="`acked`: two neighbours have received it, or the only one. `expired`: not "
+            "acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was "
+            "left before the queued message could be sent."
+        ),
     ]
-    acked_by: Annotated[int, Meta(description="Neighbours that acknowledged it.")]
+    acked_by: Annotated[int, Meta(description="Number of neighbours that have acknowledged it.")]
 
 
 class LogEvent(Event, tag="log"):
-    """A log line; only for subscriptions that ask for it."""
+    """A new log line. Sent only to subscriptions that name the type `log`."""
 
-    level: Annotated[LogLevel, Meta(description="Level.")]
-    module: Annotated[str, Meta(description="Part of the sidecar.")]
-    message: Annotated[str, Meta(description="English text; never a payload or a secret.")]
-    repeated: Annotated[int, Meta(description="Occurrences in a row.")]
+    level: Annotated[LogLevel, Meta(description="Severity.")]
+    module: Annotated[str, Meta(description="Part of the sidecar that wrote it.")]
+    message: Annotated[
+        str, Meta(description="English text. It never contains messages of topics or secrets.")
+    ]
+    repeated: Annotated[int, Meta(description="How often the same line has occurred in a row.")]
 
 
 class LaggedEvent(Event, tag="lagged"):
-    """Events were lost because the host read too slowly; its `seq` is the first lost one."""
+    """Events were lost because the application read too slowly. Its `seq` is that of the first lost event.
+
+    If `topic_id` is null, state events may be among them: read the current state with `health.get`,
+    `peer.list` and `topic.list`.
+    """
 
     topic_id: Annotated[
-        TopicIdHex | None, Meta(description="Topic of the lost events; null for events without one.")
+        TopicIdHex | None,
+        Meta(description="The topic of the lost events; null for events that belong to no topic."),
     ]
     missed: Annotated[int, Meta(description="Number of lost events.")]
 

@@ -1,12 +1,12 @@
-"""Subscriptions: filter, number, keep in bounded rings, account for every loss. No I/O, no clock.
+"""Event subscriptions: filters, numbers and queues events, and accounts for every loss. No I/O, no clock.
 
-Order and loss are api.md section 5: ``seq`` numbers what passed the filter; a full ring replaces its oldest
-events of the busiest topic in place by one ``lagged`` that takes the first lost ``seq``. Hence always:
-events received other than ``lagged`` + sum of ``missed`` = last ``seq``. State events are merged before they
-get a number: at most one per second and object, the latest wins.
+``seq`` numbers the events that pass the filter. In a full ring, the oldest events of the busiest topic are
+replaced by one ``lagged`` event, which takes the first lost ``seq``. Hence always: events received other than
+``lagged`` + sum of ``missed`` = last ``seq``. State events are merged before they get a number: at most one
+per second and object is sent, the latest one.
 
-What was told stays in the ring while there is room, so that a host whose page was reloaded can go on from
-any ``seq``: from there again, ``after_seq`` + events + sum of ``missed`` = last ``seq``.
+Sent events stay in the ring while there is room, so that an application whose page was reloaded can resume
+after any ``seq``. Then, from there on, ``after_seq`` + events + sum of ``missed`` = last ``seq``.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ import msgspec
 
 from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscription
 from kukuri_sidecar.rpc import events
-from kukuri_sidecar.rpc.told_events import Told, ToldEvents
+from kukuri_sidecar.rpc.event_history import EventHistory, PastEvent
 
-MAX_SUBSCRIPTIONS = 8  # api.md 4.7
-MAX_EVENTS = 4096  # api.md section 5: per subscription, told ones that are kept included
-MAX_BYTES = 8 << 20  # api.md section 5: all subscriptions together, as above
-MAX_TOPICS = 256  # ours: topics accounted apart in one ring; limits.topics is 64, more count as no topic
-MERGE_S = 1.0  # api.md section 5
-MAX_STATES = 4096  # ours: objects whose last state event is remembered; more are not merged
-MAX_MISSED_TOPICS = 1024  # ours: topics whose losses `topic.list` can tell
+MAX_SUBSCRIPTIONS = 8
+MAX_EVENTS = 4096  # per subscription, including sent events that are kept
+MAX_BYTES = 8 << 20  # of all subscriptions together, also including sent events
+MAX_TOPICS = 256  # counted separately in one ring (limits.topics is 64); further ones count as no topic
+MERGE_S = 1.0  # minimum interval between state events of one object
+MAX_STATES = 4096  # objects whose last state event is remembered; events of others are not merged
+MAX_MISSED_TOPICS = 1024  # topics whose losses `topic.list` can report
 
 _HEADER = b'{"jsonrpc":"2.0","method":"event","params":{"subscription":%d,"seq":%d,%b'
-_HEADER_BYTES = len(_HEADER) + 8  # what the header adds to a queued event, roughly
+_HEADER_BYTES = len(_HEADER) + 8  # approximate size that the header adds to a queued event
 
 _STATE_KEYS: dict[type[events.Event], str] = {
     events.NodeChangedEvent: "",
@@ -44,7 +44,7 @@ _encoder = msgspec.json.Encoder()
 
 
 class Feed:
-    """All subscriptions. ``now`` is monotonic seconds; ``wake`` is called when ``take`` has something."""
+    """All subscriptions. ``now`` is monotonic seconds; ``wake`` is called when ``take`` has an event."""
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self._wake = wake
@@ -54,21 +54,21 @@ class Feed:
         self._states: dict[tuple[str, str], _State] = {}  # ordered by free_at
         self._held = 0
         self._missed: dict[str, int] = {}
-        self.taken = 0  # events that left, ``lagged`` not counted
+        self.taken = 0  # events taken, without ``lagged``
         self.lost = 0
 
     @property
     def is_idle(self) -> bool:
-        """Say whether nobody listens, so that making an event is a waste."""
+        """Return whether there are no subscriptions, so that creating events would be useless."""
         return not self._subscriptions
 
     @property
     def queued_bytes(self) -> int:
-        """Sum of what waits in all rings."""
+        """Total size of the events that wait in all rings."""
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
-        """Start a subscription; its events are numbered from now on and come out after ``release``."""
+        """Create a subscription; its events are numbered from now on, but held back until ``release``."""
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             raise LimitReached(
                 f"{MAX_SUBSCRIPTIONS} subscriptions at most",
@@ -81,7 +81,7 @@ class Feed:
         return self._last_number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
-        """Tell everything behind ``after_seq`` again, after ``release``; one ``lagged`` for what is gone.
+        """Send everything after ``after_seq`` again once released, with one ``lagged`` for what is gone.
 
         Raises UnknownSubscription, and InvalidParams for a seq that was not reached yet.
         """
@@ -93,25 +93,25 @@ class Feed:
         subscription.resume(after_seq, ts_ms)
 
     def release(self, number: int) -> None:
-        """Let the events out; call it when the answer to the subscriber is queued."""
+        """Start to deliver events; to be called when the answer to the subscriber is queued."""
         subscription = self._subscriptions.get(number)
         if subscription is not None:
             subscription.is_released = True
             self._wake()
 
     def unsubscribe(self, number: int) -> tuple[int, int]:
-        """End a subscription at once. Returns its last seq and how many events were not told of."""
+        """End a subscription. Returns its last seq and the number of events that were never reported."""
         subscription = self._require(number)
         del self._subscriptions[number]
         return subscription.last_seq, subscription.untold
 
     def hears(self, event: events.Event) -> bool:
-        """Say whether anybody asked for such an event."""
+        """Return whether any subscription matches the event."""
         topic_id: str | None = getattr(event, "topic_id", None)
         return any(one.wants(_TYPE[type(event)], topic_id) for one in self._subscriptions.values())
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
-        """Queue an event for everybody who asked for it, or hold a state event back until it is due."""
+        """Queue an event for every matching subscription, or hold a state event back until it is due."""
         if not self._subscriptions:
             self._states.clear()
             self._held = 0
@@ -121,7 +121,7 @@ class Feed:
             self._push(event, ts_ms)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run; inf when nothing is held back."""
+        """Return when ``on_deadline`` must run; inf when nothing is held back."""
         return next(iter(self._states.values())).free_at if self._held else math.inf
 
     def on_deadline(self, now: float) -> None:
@@ -134,7 +134,7 @@ class Feed:
                 self._states[key] = _State(now + MERGE_S)
 
     def take(self) -> bytes | None:
-        """Return the next event as JSON, the subscriptions in turn; None when nothing waits."""
+        """Return the next event as JSON, taking turns between subscriptions; None when nothing is ready."""
         numbers = tuple(self._subscriptions)
         for _ in numbers:
             self._turn = (self._turn + 1) % len(numbers)
@@ -147,7 +147,7 @@ class Feed:
         return None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of the bounds: name -> (used, limit)."""
         rings = self._subscriptions.values()
         return {
             "subscriptions": (len(rings), MAX_SUBSCRIPTIONS),
@@ -159,7 +159,7 @@ class Feed:
         }
 
     def missed_of(self, topic_id: str) -> int:
-        """Return how many events of a topic the host was too slow for."""
+        """Return how many events of a topic were lost because the application read too slowly."""
         return self._missed.get(topic_id, 0)
 
     def _require(self, number: int) -> _Subscription:
@@ -169,14 +169,14 @@ class Feed:
         return subscription
 
     def _hold(self, event: events.Event, key_field: str, now: float, ts_ms: int) -> bool:
-        """Hold a state event back if its object had one within the last second."""
+        """Hold a state event back if its object had one within the last second; return whether it was."""
         key = (_TYPE[type(event)], getattr(event, key_field) if key_field else "")
         state = self._states.get(key)
         if state is not None and now < state.free_at:
             self._held += state.event is None
             state.event, state.ts_ms = event, ts_ms
             return True
-        if state is not None and state.event is not None:  # due, and overtaken before on_deadline came
+        if state is not None and state.event is not None:  # it was due, but ``on_deadline`` has not run yet
             self._held -= 1
         self._states.pop(key, None)
         if not self._held:
@@ -235,7 +235,7 @@ class Feed:
 
 
 class _State:
-    """When an object's next state event may go out, and the one that waits for it."""
+    """When an object's next state event may be sent, and the event that is held back until then."""
 
     __slots__ = ("event", "free_at", "ts_ms")
 
@@ -259,9 +259,9 @@ class _Bucket:
 
 
 class _Subscription:
-    """One filter and one ring. ``length`` counts events, ``bytes`` roughly what they will be on the wire.
+    """One filter and one ring. ``length`` counts the waiting events; ``bytes`` is about their size when sent.
 
-    Both are about what waits; ``told`` holds what can be told again.
+    ``told`` holds the events that were sent and can be sent again.
     """
 
     __slots__ = (
@@ -288,21 +288,21 @@ class _Subscription:
         self.bytes = 0
         self._wanted = {kind: _matches(patterns, kind) for kind in _TYPE.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
-        # In order of seq; None is the place of a bucket's `lagged`.
+        # Ordered by seq; None stands for a bucket's `lagged`.
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
-        self.told = ToldEvents()
-        self._again: deque[Told] = deque()  # told before a reload, waits to be told once more: goes first
-        self._gone: Told | None = None  # the `lagged` of a reload: before all others
+        self.told = EventHistory()
+        self._again: deque[PastEvent] = deque()  # sent before a reload, to be sent again: taken first
+        self._gone: PastEvent | None = None  # the `lagged` of a reload: taken before all others
 
     @property
     def topics(self) -> int:
-        """Count the topics (none is one too) that events wait of."""
+        """Number of topics with waiting events; events without a topic count as one more."""
         return len(self._buckets)
 
     @property
     def untold(self) -> int:
-        """Count the events that wait, and the lost ones whose ``lagged`` waits."""
+        """Number of waiting events, and of lost ones whose ``lagged`` still waits."""
         again = sum(told.counts for told in self._again) + (self._gone.counts if self._gone else 0)
         return (
             again + self.length - len(self._again) + sum(bucket.missed for bucket in self._buckets.values())
@@ -310,15 +310,15 @@ class _Subscription:
 
     @property
     def can_lose(self) -> bool:
-        """Say whether ``lose`` may be called."""
+        """Return whether ``lose`` may be called."""
         return self.length > len(self._again)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
-        """Let everything behind ``after_seq`` wait again."""
+        """Queue everything after ``after_seq`` again."""
         told = [*self.told, *self._again]
         self.length -= len(self._again)
         self.bytes -= sum(one.bytes for one in self._again)
-        self.told = ToldEvents(one for one in told if one.seq <= after_seq)
+        self.told = EventHistory(one for one in told if one.seq <= after_seq)
         self._again = deque(one for one in told if one.seq > after_seq)
         self.length += len(self._again)
         self.bytes += sum(one.bytes for one in self._again)
@@ -326,15 +326,15 @@ class _Subscription:
         gone = self.last_seq - after_seq - self.untold
         if gone > 0:
             lagged = _encoder.encode(events.LaggedEvent(topic_id=None, missed=gone))
-            self._gone = Told(after_seq + 1, gone, b'"ts_ms":%d,%b}' % (ts_ms, lagged[1:]), 0)
+            self._gone = PastEvent(after_seq + 1, gone, b'"ts_ms":%d,%b}' % (ts_ms, lagged[1:]), 0)
 
-    def _keep(self, told: Told) -> None:
+    def _keep(self, told: PastEvent) -> None:
         self.told.append(told)
         if self.length + len(self.told) > MAX_EVENTS:
             self.told.forget()
 
     def wants(self, kind: str, topic_id: str | None) -> bool:
-        """Say whether an event passes the filter."""
+        """Return whether an event passes the filter."""
         return self._wanted[kind] and (
             topic_id is None or self._topic_ids is None or topic_id in self._topic_ids
         )
@@ -355,7 +355,7 @@ class _Subscription:
             self.told.forget()
 
     def lose(self, ts_ms: int) -> str | None:
-        """Give up the oldest event of the busiest topic, or without topics of the rest; returns the topic."""
+        """Drop the oldest event of the busiest topic, or else one without a topic; return the topic."""
         bucket = max(
             (bucket for bucket in self._buckets.values() if bucket.topic_id is not None and bucket.seqs),
             key=lambda bucket: len(bucket.seqs),
@@ -369,14 +369,14 @@ class _Subscription:
         self.bytes -= len(tail or b"") + _HEADER_BYTES
         if bucket.lagged_seq is None:
             bucket.lagged_seq, bucket.lagged_ts_ms = seq, ts_ms
-            self._entries[seq] = (bucket, None)  # keeps its place
+            self._entries[seq] = (bucket, None)  # the `lagged` takes this place
         else:
             del self._entries[seq]
         bucket.missed += 1
         return bucket.topic_id
 
     def take(self) -> bytes | None:
-        """Remove the oldest entry and return it as JSON; None when there is none or it must wait."""
+        """Remove the oldest entry and return it as JSON; None when there is none, or before ``release``."""
         if not self.is_released:
             return None
         if self._gone:
@@ -390,8 +390,8 @@ class _Subscription:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # A dict looks for its first key behind the deleted ones: 2 us on average, and bounded by its size,
-        # while a search from the last seq taken would be as long as the loss.
+        # To find its first key, a dict skips the deleted ones: 2 us on average, and bounded by its size. A
+        # search from the last seq taken would take longer the more events were lost.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0
@@ -400,13 +400,13 @@ class _Subscription:
             tail = b'"ts_ms":%d,%b}' % (bucket.lagged_ts_ms, _encoder.encode(_lagged(bucket))[1:])
             bucket.lagged_seq, bucket.missed = None, 0
         else:
-            bucket.seqs.popleft()  # its own: both are in order of seq
+            bucket.seqs.popleft()  # this event, as both are ordered by seq
             size = len(tail) + _HEADER_BYTES
             self.length -= 1
             self.bytes -= size
         if not bucket.seqs and bucket.lagged_seq is None:
             del self._buckets[bucket.topic_id]
-        self._keep(Told(seq, counts, tail, size))
+        self._keep(PastEvent(seq, counts, tail, size))
         return _HEADER % (self.number, seq, tail)
 
 
@@ -415,7 +415,7 @@ def _lagged(bucket: _Bucket) -> events.LaggedEvent:
 
 
 def _matches(patterns: list[str] | None, kind: str) -> bool:
-    """Say whether a filter asks for an event type; without a filter everything but `log` is wanted."""
+    """Return whether a filter matches an event type; without a filter, all but `log` match."""
     if patterns is None:
         return kind != "log"
     return any(

@@ -1,8 +1,8 @@
-"""Bytes in, frames out: newline-delimited JSON, or Content-Length headers as editors use. No I/O.
+"""Splits input into frames: newline-delimited JSON, or Content-Length headers as editors (LSP) use. No I/O.
 
-The first non-blank byte decides (api.md section 2), the output mirrors the input. A frame over the limit is
-skipped, never buffered; it is reported in its place and the stream goes on behind it. How the input was cut
-into pieces makes no difference.
+The first non-blank byte selects the format, and the output uses the same one. A frame over the limit is
+skipped without buffering; a fault is returned in its place, and the stream continues after it. The result
+does not depend on how the input was divided into reads.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final, Literal
 
-MAX_FRAME_BYTES = 1 << 20  # api.md section 2; without the newline or the header
-MAX_HEADER_BYTES = 4096  # ours: real headers have 30 bytes; without an end there is no next frame to find
+MAX_FRAME_BYTES = 1 << 20  # without the newline or the header
+MAX_HEADER_BYTES = 4096  # real headers have 30 bytes; without a header's end, no further frame can be found
 
 Framing = Literal["ndjson", "lsp"]
 
@@ -21,7 +21,7 @@ _HEADER_END: Final = b"\r\n\r\n"
 
 
 class Fault(Enum):
-    """Stands in the list of frames where there should be one."""
+    """Returned in place of a frame that could not be read."""
 
     OVERSIZE = "a frame over the limit was skipped"
     BROKEN = "a header block names no length: no further frame can be found"
@@ -31,7 +31,7 @@ Frame = bytes | Fault
 
 
 class Framer:
-    """One stream. ``framing`` is None until the input has decided, unless it was given."""
+    """One stream. ``framing`` is None until the input has selected it, unless it was given."""
 
     __slots__ = (
         "_body_bytes",
@@ -53,11 +53,11 @@ class Framer:
         self._started = False
         self._broken = False
         self._skipping_line = False
-        self._body_bytes: int | None = None  # headers: length of the frame being read
-        self._skip_bytes = 0  # headers: what is left of a frame over the limit
+        self._body_bytes: int | None = None  # Content-Length: size of the frame being read
+        self._skip_bytes = 0  # Content-Length: rest of a frame over the limit
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Take the next bytes, return the frames that are complete; after BROKEN nothing comes any more."""
+        """Add input and return the frames that are complete; after BROKEN there are no more."""
         if not self._started:
             self._buffer += data
             if not self._start():
@@ -67,13 +67,13 @@ class Framer:
         return self._headers(data) if self.framing == "lsp" else self._lines(data)
 
     def wrap(self, body: bytes) -> bytes:
-        """Return ``body`` as a frame to write."""
+        """Return ``body`` as a frame."""
         if self.framing == "lsp":
             return b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         return body + b"\n"
 
     def _start(self) -> bool:
-        """Skip a byte order mark and blank lines, then decide; False while there is nothing to decide by."""
+        """Skip a byte order mark and blank lines, then select the format; False if more input is needed."""
         buffer = self._buffer
         if self._bom_possible:
             if _BOM.startswith(buffer) and len(buffer) < len(_BOM):
@@ -94,7 +94,7 @@ class Framer:
         del buffer[: len(buffer) - len(buffer.lstrip(_BLANK))]
 
     def _lines(self, data: bytes) -> list[Frame]:
-        """Only the rest of a line is ever buffered, so that a long one costs linear time."""
+        """Split into lines. Only an unfinished line is buffered, so that a long one costs linear time."""
         out: list[Frame] = []
         lines = data.split(b"\n")
         rest = lines.pop()
@@ -144,7 +144,7 @@ class Framer:
                 return out
 
     def _header(self) -> Fault | None:
-        """Read one header block if it is complete: sets ``_body_bytes``, or ``_skip_bytes`` with a fault."""
+        """Read one header block if complete: sets ``_body_bytes``, or ``_skip_bytes`` and returns a fault."""
         self._skip_blank()
         end = self._buffer.find(_HEADER_END)
         if end < 0 and len(self._buffer) < MAX_HEADER_BYTES + len(_HEADER_END):

@@ -1,7 +1,7 @@
-"""Log lines: a ring for `log.get`, JSON or text on stderr, `log` events. Nothing here ever blocks the caller.
+"""Logging: a ring of lines for `log.get`, JSON or text on stderr, and `log` events. Never blocks the caller.
 
-Redaction is by construction: the rest of the program never logs a payload or a secret, and ids only as
-``.short()``. Tracebacks go to stderr, not into the ring, because they name local paths.
+Nothing needs to be redacted: the program never logs payloads or secrets, and ids only as ``.short()``.
+Tracebacks go to stderr but not into the ring, because they contain local paths.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import select
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -18,13 +19,13 @@ import msgspec
 from msgspec import Meta
 
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.rpc.forms import LogLevel, Result
+from kukuri_sidecar.rpc.common_types import LogLevel, Result
 
 LogFormat = Literal["json", "text"]
 
-MAX_LINES = 1000  # api.md 4.8
-MAX_MESSAGE_CHARS = 1000  # ours: keeps a full ring at a few MB
-MAX_WAITING_LINES = 1000  # ours: what a stalled stderr may hold back; more is dropped and counted
+MAX_LINES = 1000
+MAX_MESSAGE_CHARS = 1000  # keeps a full ring at a few MB
+MAX_WAITING_LINES = 1000  # while stderr is blocked; further lines are dropped and counted
 ROOT = "kukuri_sidecar"
 
 _LEVELS: dict[LogLevel, int] = {
@@ -47,7 +48,7 @@ class LogLine(Result):
 
 
 class LogRing:
-    """The last lines; equal lines in a row are one line with a count. Safe from any thread."""
+    """The last lines; equal lines in a row are merged into one with a count. Thread-safe."""
 
     def __init__(self) -> None:
         self._lines: deque[LogLine] = deque(maxlen=MAX_LINES)
@@ -55,7 +56,7 @@ class LogRing:
         self._lock = threading.Lock()
 
     def add(self, line: LogLine) -> LogLine:
-        """Keep the line; returns a copy of the kept one, whose ``repeated`` tells whether it was new."""
+        """Add a line; return a copy of the stored one, whose ``repeated`` is 1 if the line is new."""
         with self._lock:
             last = self._lines[-1] if self._lines else None
             if last is None or _identity(last) != _identity(line):
@@ -71,7 +72,7 @@ class LogRing:
         return len(self._lines)
 
     def tail(self, level: LogLevel, limit: int) -> tuple[list[LogLine], int]:
-        """Return the newest ``limit`` lines of at least ``level``, newest last, and how many are gone."""
+        """Return the newest ``limit`` lines of at least ``level``, newest last, and how many were evicted."""
         least = _LEVELS[level]
         with self._lock:
             found = [line for line in reversed(self._lines) if _LEVELS[line.level] >= least][:limit]
@@ -79,9 +80,9 @@ class LogRing:
 
 
 class StderrWriter:
-    """Writes from a thread of its own: a host that does not read stderr stalls nobody.
+    """Writes to stderr from a thread of its own: an application that does not read it blocks nothing.
 
-    ``notice`` makes a line that tells how many lines were dropped.
+    ``notice`` creates the line that reports how many lines were dropped.
     """
 
     def __init__(self, notice: Callable[[int], bytes], fd: int = 2) -> None:
@@ -107,7 +108,7 @@ class StderrWriter:
         return len(self._waiting)
 
     def flush(self, seconds: float) -> None:
-        """Wait until everything is written, at most so long."""
+        """Wait until everything is written, for at most ``seconds``."""
         with self._state:
             self._state.wait_for(lambda: not self._waiting and not self._busy, seconds)
 
@@ -125,7 +126,7 @@ class StderrWriter:
                 self._busy = True
             try:
                 self._write(chunk)
-            except OSError:  # nobody will ever read it
+            except OSError:  # stderr is closed
                 with self._state:
                     self._closed, self._busy = True, False
                     self._waiting.clear()
@@ -137,14 +138,16 @@ class StderrWriter:
         while view:
             try:
                 view = view[os.write(self._fd, view) :]
-            except BlockingIOError:  # with 2>&1 stdout's O_NONBLOCK is ours as well
+            except BlockingIOError:  # after 2>&1, stderr shares the O_NONBLOCK of stdout
+                if sys.platform == "win32":
+                    raise
                 poll = select.poll()
                 poll.register(self._fd, select.POLLOUT)
                 poll.poll()
 
 
 class LogHandler(logging.Handler):
-    """Turns records into lines for the ring, for stderr and for ``on_line``, which any thread may call."""
+    """Converts log records to lines for the ring, stderr and ``on_line``, which is called on any thread."""
 
     def __init__(self, level: LogLevel | None, log_format: LogFormat | None) -> None:
         super().__init__()
@@ -157,9 +160,9 @@ class LogHandler(logging.Handler):
         self.on_line: Callable[[LogLine], None] | None = None
 
     def follow(self, level: LogLevel, log_format: LogFormat, modules: Sequence[str] = ()) -> None:
-        """Take levels and format from the configuration, unless the command line has chosen them.
+        """Apply the configured levels and format, unless the command line has set them.
 
-        ``modules`` are like ``node.topics.service=debug``; of two for one module the last counts.
+        ``modules`` holds entries such as ``node.topics=debug``; the last one for a module counts.
         """
         self._format = self._chosen_format or log_format
         logging.getLogger(ROOT).setLevel(_LEVELS[self._chosen_level or level])
@@ -170,14 +173,14 @@ class LogHandler(logging.Handler):
             logging.getLogger(f"{ROOT}.{module}").setLevel(name.upper())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of the bounds: name -> (used, limit)."""
         return {
             "log_lines": (len(self.ring), MAX_LINES),
             "stderr_lines": (len(self.stderr), MAX_WAITING_LINES),
         }
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Take one record. Of a line that repeats, the 1st, 10th, 100th … occurrence goes out."""
+        """Process one record. Of a repeated line, only the 1st, 10th, 100th … occurrence is written."""
         kept = self.ring.add(_line(record))
         if _is_power_of_ten(kept.repeated):
             traceback = logging.Formatter().formatException(record.exc_info) if record.exc_info else None
@@ -209,7 +212,7 @@ class LogHandler(logging.Handler):
 
 
 def _ascii(data: bytes) -> bytes:
-    """Escape what is not printable ASCII in JSON: terminals obey some of it, editors break lines at some."""
+    """Escape all but printable ASCII in JSON: terminals and editors interpret some other characters."""
     if data.isascii() and b"\x7f" not in data:
         return data
     return "".join(
@@ -224,7 +227,7 @@ def _utf16(letter: str) -> tuple[int, ...]:
 
 
 def install(level: LogLevel | None, log_format: LogFormat | None) -> LogHandler:
-    """Send our own lines, and everybody else's warnings, to a new handler; None: as configured."""
+    """Send our own log lines and the warnings of libraries to a new handler; None: as configured."""
     handler = LogHandler(level, log_format)
     root = logging.getLogger()
     root.addHandler(handler)
@@ -236,7 +239,7 @@ def install(level: LogLevel | None, log_format: LogFormat | None) -> LogHandler:
 def _line(record: logging.LogRecord) -> LogLine:
     try:
         message = record.getMessage()
-    except (TypeError, ValueError):  # a wrong format string must not end the caller
+    except (TypeError, ValueError):  # a wrong format string must not raise in the caller
         message = f"unprintable log message {record.msg!r}"
     return LogLine(
         ts_ms=int(record.created * 1000),

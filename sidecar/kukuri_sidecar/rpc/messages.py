@@ -1,4 +1,4 @@
-"""JSON-RPC 2.0 messages as values: parse with our limits, classify, write answers. No state."""
+"""JSON-RPC 2.0 messages: parsing with limits, classification, and encoding of answers. No state."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from kukuri_sidecar.errors import ParseError, SidecarError
 from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Fault, Frame
 from kukuri_sidecar.rpc.registry import Id
 
-MAX_DEPTH = 32  # api.md section 2
-MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # api.md section 2: "within 64 bits", signed or not
+MAX_DEPTH = 32
+MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # 64 bits, signed or not
 
 _IDS = (int, str, float, type(None))  # not bool, which is an int in Python
 _PARAMS = (dict, list)
@@ -23,7 +23,7 @@ _OFFSET = re.compile(r"\(byte (\d+)\)")
 
 
 def parse(frame: Frame) -> object:
-    """Return the JSON value of a frame; ParseError with the byte offset where it went wrong."""
+    """Parse a frame. Raises ParseError with the byte offset of the error."""
     if isinstance(frame, Fault):
         raise ParseError(frame.value, offset=MAX_FRAME_BYTES if frame is Fault.OVERSIZE else 0)
     try:
@@ -31,7 +31,7 @@ def parse(frame: Frame) -> object:
     except RecursionError:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0) from None
     except msgspec.DecodeError as exc:
-        found = _OFFSET.search(str(exc))  # missing when the frame ends too early, or is no UTF-8
+        found = _OFFSET.search(str(exc))  # missing when the frame ends too early or is not UTF-8
         raise ParseError(str(exc), offset=int(found[1]) if found else _end_of_utf8(frame)) from None
     if isinstance(value, dict):
         _check(value.values(), 1)
@@ -41,7 +41,7 @@ def parse(frame: Frame) -> object:
 
 
 def classify(message: object) -> Literal["request", "notification", "answer", "invalid"]:
-    """Say what a message is. Unknown members are tolerated; an id may be a string, a number or null."""
+    """Classify a message. Unknown members are tolerated; an id may be a string, a number or null."""
     if not isinstance(message, dict) or message.get("jsonrpc") != "2.0":
         return "invalid"
     if "method" not in message:
@@ -54,18 +54,18 @@ def classify(message: object) -> Literal["request", "notification", "answer", "i
 
 
 def id_of(message: object) -> Id:
-    """Return the id to put into an error about an invalid message: its own if it has a usable one."""
+    """Return the id for an error about an invalid message: its own if usable, otherwise None."""
     found = message.get("id") if isinstance(message, dict) else None
     return found if type(found) in _IDS else None
 
 
 def answer(request_id: Id, result: Raw) -> bytes:
-    """Write a result."""
+    """Encode a result."""
     return b'{"jsonrpc":"2.0","id":%b,"result":%b}' % (_encoder.encode(request_id), result)
 
 
 def failure(request_id: Id, error: SidecarError) -> bytes:
-    """Write an error with `kind`, `retryable` and `details`."""
+    """Encode an error with `kind`, `retryable` and `details`."""
     body = {
         "code": error.code,
         "message": error.message,
@@ -75,7 +75,7 @@ def failure(request_id: Id, error: SidecarError) -> bytes:
 
 
 def _plain(value: object) -> object:
-    """Turn ids and addresses inside ``details`` into their text; an address is a tuple, so not by a hook."""
+    """Convert ids and addresses in ``details`` to text; no encoder hook sees addresses, which are tuples."""
     if value is None or isinstance(value, str | int | float):
         return value
     if isinstance(value, dict):
@@ -86,9 +86,10 @@ def _plain(value: object) -> object:
 
 
 def _check(members: Iterable[Any], depth: int) -> None:  # Any: JSON
-    """Refuse what msgspec lets through: deep nesting and huge integers; 0.2 us if flat.
+    """Reject deep nesting and huge integers, which msgspec accepts; 0.2 us for a flat message.
 
-    Types are compared, not asked: msgspec makes plain ones only, and every byte of the host comes by here.
+    Exact types are compared instead of using isinstance: msgspec creates only plain ones, and all input
+    passes through here.
     """
     if depth > MAX_DEPTH:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0)

@@ -1,6 +1,6 @@
-"""The node as one owned task: loads the heavy modules beside the loop, opens, runs, stops.
+"""Runs the node as one task: imports its modules in a thread, then opens, runs and stops it.
 
-anyio appears here for the first time in the life of the process; everything before it is plain asyncio.
+This is the first module that imports anyio; everything before it is plain asyncio.
 """
 
 from __future__ import annotations
@@ -14,26 +14,24 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import ShuttingDown
-from kukuri_sidecar.first_imports import load_anyio
-from kukuri_sidecar.net.spare_memory import trim
+from kukuri_sidecar.net.memory_trimmer import trim
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.events import Emit
     from kukuri_sidecar.node.node import Node, ShutdownReport
-    from kukuri_sidecar.node.opening import NodeOptions
+    from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.wire.keys import SecretKey
 
-STOP_MARGIN_S = 0.5  # ours: how much a node may overrun its deadline before we give up on it
+STOP_MARGIN_S = 0.5  # a node that exceeds its deadline by more is abandoned
 
 _log = logging.getLogger(__name__)
 
 
 def load() -> None:
-    """Do beside the loop whatever is not needed for the first answer, about 0.3 s.
+    """Import everything that the first answer does not need. Takes about 0.3 s: call it in a thread.
 
-    Plain import statements, so that a frozen build finds the modules.
+    These are plain import statements, so that a frozen build finds the modules.
     """
-    load_anyio()
 
     import kukuri_sidecar.node.discovery.local
     import kukuri_sidecar.node.node
@@ -50,7 +48,7 @@ def load() -> None:
 
 
 class NodeTask:
-    """At most one node. ``on_crash`` is called when it ends without having been asked to."""
+    """Owner of at most one node. ``on_crash`` is called when the node ends without being stopped."""
 
     def __init__(self, on_crash: Callable[[], None]) -> None:
         self.node: Node | None = None
@@ -61,14 +59,14 @@ class NodeTask:
         self._stopping: asyncio.Task[ShutdownReport | None] | None = None
 
     def start_loading(self) -> asyncio.Future[None]:
-        """Begin to import in a thread, once; the result tells when it is done."""
+        """Start the imports in a thread, once; the returned future is done when they are."""
         if self._loading is None:
             self._loading = self._loop.create_future()
             threading.Thread(target=self._load, args=(self._loading,), name="load", daemon=True).start()
         return self._loading
 
     async def open(self, options: NodeOptions, emit: Emit) -> Node:
-        """Open the profile, start the node, return when its sockets are bound. On failure nothing is left."""
+        """Open the profile, start the node, return once its sockets are bound. Cleans up after an error."""
         from kukuri_sidecar.node.node import Node
 
         node = await Node.open(options, emit)
@@ -78,11 +76,11 @@ class NodeTask:
     async def rotate(self, secret: SecretKey, deadline_s: float) -> Node:
         """Replace the node by one with another identity.
 
-        Raises what ``Node.succeed`` does; then all is as before.
+        Raises the errors of ``Node.rotate_identity``, after which the old node still runs.
         """
         if self.node is None or self._running is None or self._stopping is not None:
             raise ShuttingDown("the process is on its way out")
-        heir = await self.node.succeed(secret, deadline_s)
+        heir = await self.node.rotate_identity(secret, deadline_s)
         if self._stopping is not None:
             raise ShuttingDown("the process is on its way out")
         self._running.remove_done_callback(self._on_end)
@@ -90,7 +88,7 @@ class NodeTask:
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
         try:
             await self._start(heir)
-        except Exception:  # a supervisor: there is nothing to go back to
+        except Exception:  # the old node has ended: there is nothing to restore
             _log.critical("the node with the new identity did not start", exc_info=True)
             self._on_crash()
             raise
@@ -112,28 +110,25 @@ class NodeTask:
         running.add_done_callback(self._on_end)
 
     def stop(self, deadline_s: float) -> asyncio.Task[ShutdownReport | None]:
-        """Stop the node, once; the result is None when there was none or it did not stop in good order."""
+        """Stop the node, once; the result is None when there was none or it did not stop properly."""
         if self._stopping is None:
             self._stopping = self._loop.create_task(self._stop(deadline_s))
         return self._stopping
 
     def _load(self, loading: asyncio.Future[None]) -> None:
-        from kukuri_sidecar.prepared import prepared_dataclasses
-
         try:
-            with prepared_dataclasses():
-                load()
-        except Exception as exc:  # whoever waits for it gets it
+            load()
+        except Exception as exc:  # raised again for the waiting caller
             _log.exception("a module cannot be loaded")
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
-        if not gc.isenabled():  # ``cli`` switched it off
-            gc.collect()  # each dataclass with slots leaves the class that it was made of, 0.7 MiB
-            gc.freeze()  # modules live as long as the process: no collection looks at them again
+        if not gc.isenabled():  # disabled by ``cli``
+            gc.collect()  # frees 0.7 MiB: each dataclass with slots leaves its original class behind
+            gc.freeze()  # modules live as long as the process: later collections skip them
             gc.enable()
         self._loop.call_soon_threadsafe(report)
-        trim()  # imports leave holes, 0.7 MiB
+        trim()  # imports leave 0.7 MiB of unused heap
 
     async def _run(self, node: Node, is_bound: asyncio.Future[None]) -> None:
         import anyio
@@ -157,7 +152,7 @@ class NodeTask:
                 report = await self.node.shutdown(deadline_s)
         except TimeoutError:
             _log.error("the node overran its deadline of %.1f s", deadline_s)
-        except Exception:  # a supervisor: the process ends in any case
+        except Exception:  # the process ends in any case
             _log.exception("the node failed to shut down")
         self._running.cancel()
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
@@ -165,7 +160,7 @@ class NodeTask:
 
 
 def _cause(exc: BaseException | None) -> BaseException:
-    """Unwrap the groups that task groups make of a single error."""
+    """Unwrap exception groups that contain a single error."""
     while isinstance(exc, BaseExceptionGroup) and len(exc.exceptions) == 1:
         exc = exc.exceptions[0]
     return exc or RuntimeError("the node ended before its sockets were bound")

@@ -1,6 +1,6 @@
-"""The figures in Prometheus' text format 0.0.4: what their structs say makes names, types and help.
+"""Metrics in Prometheus' text format 0.0.4; names, types and help texts come from the structs.
 
-Units are base units as its users expect them: milliseconds become seconds, and counters end in ``_total``.
+Values have base units, as is usual there: milliseconds become seconds, and counters end in ``_total``.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ MS_PER_S = 1000
 
 
 class _Field(NamedTuple):
-    """One field of a struct. ``kind`` is "counter", "gauge" or "": a group, a text, told elsewhere."""
+    """One field of a struct. ``kind``: "counter", "gauge", or "" for a group, a text or an alias."""
 
     name: str
     kind: str
-    label: str  # of the keys, when it is a dict
+    label: str  # name of the label for its keys, if it is a dict
     help: str
 
 
 def exposition(figures: Figures) -> str:
-    """Return the whole text; it ends with a newline."""
+    """Return the complete text, which ends with a newline."""
     return "".join(_struct(PREFIX, figures))
 
 
@@ -47,7 +47,7 @@ def _struct(prefix: str, struct: msgspec.Struct) -> Iterator[str]:
 
 
 def _family(name: str, field: _Field, values: Mapping[str, Any]) -> Iterator[str]:
-    """Write figures of one kind under one name, told apart by their label."""
+    """Write metrics of one kind under one name, with a label for each key."""
     samples = list(values.items())
     if not samples:
         return
@@ -87,7 +87,7 @@ def _field(name: str, shape: inspect.Type) -> _Field:
 
 
 def _unit(name: str, kind: str) -> tuple[str, int]:
-    """Return the name with its base unit, and what a value is to be divided by."""
+    """Return the name with its base unit, and the divisor for its values."""
     divisor = 1
     if name.endswith("_ms"):
         name, divisor = f"{name.removesuffix('_ms')}_seconds", MS_PER_S

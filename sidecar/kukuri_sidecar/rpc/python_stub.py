@@ -1,4 +1,4 @@
-"""Types for Python hosts from the OpenRPC document: typed dictionaries, and one `call` for each method."""
+"""Generates Python types from the OpenRPC document: typed dictionaries, and a `call` overload per method."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def stub(document: Json) -> str:
 
 
 def _bases(schema: Json) -> Iterator[tuple[str, str]]:
-    """For "the header and one of these": each of these, with the header. Python has no `&` of types."""
+    """Yield (struct, base) for "a header and one of these structs", as Python has no intersection types."""
     if "allOf" in schema:
         header, kinds = schema["allOf"]
         yield from ((_name(kind["$ref"]), _name(header["$ref"])) for kind in kinds["oneOf"])

@@ -1,7 +1,7 @@
-"""What a method is: ``@rpc`` turns a function into a ``Method`` whose signature is the schema.
+"""Method declarations: ``@rpc`` turns a function into a ``Method`` whose signature defines the schema.
 
-The JSON-RPC rules are ``rpc.dispatch``'s business; here are ours: params by name only, unknown keys are
-errors, the result is the declared struct and nothing else.
+``rpc.dispatch`` implements JSON-RPC. This module adds our own rules: params are passed by name, unknown keys
+are errors, and the result is exactly the declared struct.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from kukuri_sidecar.errors import InvalidParams, SidecarError
-from kukuri_sidecar.rpc.forms import NoParams
+from kukuri_sidecar.rpc.common_types import NoParams
 
 if TYPE_CHECKING:
     from kukuri_sidecar.rpc.server import Server
@@ -29,14 +29,14 @@ _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]
 
 
 class Call(Struct):
-    """One request under way: who serves it, its id, and what has to wait until its answer is queued."""
+    """A request in progress: its server, its id, and the actions to run once its answer is queued."""
 
     server: Server
     request_id: Id
     _after: tuple[Callable[[], None], ...] = ()
 
     def after_answer(self, action: Callable[[], None]) -> None:
-        """Run ``action`` as soon as the answer is in the output lane, before anything else can follow it."""
+        """Run ``action`` as soon as the answer is queued for stdout, before anything else can be queued."""
         self._after += (action,)
 
     def answered(self) -> None:
@@ -47,7 +47,7 @@ class Call(Struct):
 
 
 class Method:
-    """One method of the contract; call it with the parsed ``params`` of a request."""
+    """One method of the API; call it with the parsed ``params`` of a request."""
 
     __slots__ = ("_takes_params", "doc", "early", "errors", "handler", "is_plain", "name", "params", "result")
 
@@ -69,10 +69,10 @@ class Method:
         self._takes_params = bool(after_call)
 
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
-        """Check the params, run the handler, return the encoded result or an awaitable of it.
+        """Check the params, run the handler, and return the encoded result or an awaitable of it.
 
-        Raises what the handler raises, InvalidParams with the path, TypeError when the result is not the
-        declared one.
+        Raises the handler's errors, InvalidParams with the path, and TypeError if the result has another type
+        than declared.
         """
         struct = self._decode(params)
         outcome = self.handler(call, struct) if self._takes_params else self.handler(call)
@@ -105,11 +105,12 @@ class Method:
 def rpc(
     name: str, *, errors: Iterable[type[SidecarError]] = (), early: bool = False
 ) -> Callable[[Callable[..., object]], Method]:
-    """Declare a method: ``(call, params: SomeParams) -> SomeResult``, plain or async; params may be left out.
+    """Declare a method: ``(call, params: SomeParams) -> SomeResult``, plain or async; params may be omitted.
 
-    A plain function acts before the next request is looked at, also if it returns an ``Awaitable[Result]``.
-    ``errors`` are the kinds beyond those that any method may answer. ``early`` methods are served before
-    ``initialize``, at once and without the JSON-RPC library; an early plain function never waits for others.
+    A plain function runs before the next request is processed, even if it returns an ``Awaitable[Result]``.
+    ``errors`` lists the kinds beyond those that any method may return. ``early`` methods are served before
+    ``initialize``, at once and without the JSON-RPC library; an early plain function never waits for other
+    requests.
     """
 
     def declare(handler: Callable[..., object]) -> Method:
@@ -137,7 +138,7 @@ def locate(message: str) -> tuple[str, str]:
 
 
 def _renamed(params: Mapping[str, object]) -> Mapping[str, object]:
-    """Accept ``node_id`` for ``endpoint_id`` (api.md section 1)."""
+    """Accept ``node_id`` as another name of ``endpoint_id``."""
     if "endpoint_id" in params:
         raise InvalidParams("node_id: the same as endpoint_id", path="node_id", reason="given twice")
     return {("endpoint_id" if key == "node_id" else key): value for key, value in params.items()}

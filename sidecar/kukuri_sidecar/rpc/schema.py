@@ -1,7 +1,7 @@
-"""The contract as files: OpenRPC document, TypeScript declarations, reference. All made from the structs.
+"""Generates the API description from the structs: OpenRPC document, TypeScript and Python types, reference.
 
-``rpc.discover`` and ``--openrpc`` give the same document as ``rpc-schema/openrpc.json``; ``schema --check``
-compares the directory with what this version would write. Imported only when somebody asks for the schema.
+``rpc.discover`` and ``--openrpc`` return the same document as ``rpc-schema/openrpc.json``; ``schema --check``
+compares that directory with what this version would write. Imported only when the schema is needed.
 """
 
 from __future__ import annotations
@@ -18,18 +18,18 @@ from msgspec import Meta
 from kukuri_sidecar import errors
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.rpc.common_types import API_VERSION, Params, Result
 from kukuri_sidecar.rpc.events import EVENTS, Event, EventHeader
-from kukuri_sidecar.rpc.forms import API_VERSION, Params, Result
 from kukuri_sidecar.rpc.methods import contract
 from kukuri_sidecar.rpc.registry import Method
 
 OPENRPC_VERSION = "1.3.2"
 HASH_HEX_DIGITS = 16
-PREPARED = Path(__file__).with_name("openrpc.json")  # in a frozen program only, made with it
+PREPARED = Path(__file__).with_name("openrpc.json")  # in a frozen program only
 
 Json = dict[str, Any]  # Any: JSON Schema is open-ended
 
-# api.md section 10: any method may answer these; not_initialized only those that need the node.
+# Any method may return these; not_initialized only those that need the node.
 COMMON_ERRORS: tuple[type[SidecarError], ...] = (
     errors.ParseError,
     errors.InvalidRequest,
@@ -53,25 +53,31 @@ class CancelParams(Params):
 
 
 class ErrorData(Result):
-    """`error.data` of every error; hosts switch on `kind`."""
+    """`error.data` of every error."""
 
-    kind: Annotated[str, Meta(description="Never changes its meaning.")]
-    retryable: Annotated[bool, Meta(description="The same call may succeed later.")]
+    kind: Annotated[
+        str,
+        Meta(
+            description="What has gone wrong. Use this field to handle errors; a kind never changes its "
+            "meaning."
+        ),
+    ]
+    retryable: Annotated[bool, Meta(description="true: the same call may succeed later.")]
     details: Annotated[
-        dict[str, Any],  # Any: JSON; api.md section 10 names the keys of each kind
-        Meta(description="Fields that belong to the kind."),
+        dict[str, Any],  # Any: JSON; the keys depend on the kind
+        Meta(description="Further information; the fields depend on the kind."),
     ]
 
 
 def openrpc() -> Json:
-    """Build the OpenRPC document; OpenRPC knows no notifications, so events stand in ``x-notifications``."""
+    """Build the OpenRPC document. OpenRPC has no notifications, so events are in ``x-notifications``."""
     schemas = _schemas()
     return {
         "openrpc": OPENRPC_VERSION,
         "info": {
             "title": "kukuri-sidecar",
             "version": str(API_VERSION),
-            "description": "JSON-RPC 2.0 over stdio, one JSON value per line or Content-Length framing.",
+            "description": "JSON-RPC 2.0 over stdin and stdout, framed by lines or by Content-Length.",
             "license": {"name": "MIT"},
         },
         "methods": [_method(method, schemas) for method in contract().values()],
@@ -79,14 +85,14 @@ def openrpc() -> Json:
             {
                 "name": "event",
                 "from": "sidecar",
-                "summary": "One event of a subscription.",
+                "summary": "An event of a subscription that was created with `events.subscribe`.",
                 "params": {"$ref": _REF.format(name="AnyEvent")},
                 "types": [_event_type(event) for event in EVENTS],
             },
             {
                 "name": "$/cancelRequest",
                 "from": "host",
-                "summary": "Answer the request with `cancelled`, unless it has finished.",
+                "summary": "Cancel a request: it fails with `cancelled`, unless it has already finished.",
                 "params": {"$ref": _REF.format(name="CancelParams")},
             },
         ],
@@ -100,24 +106,24 @@ def openrpc() -> Json:
 
 @cache
 def openrpc_json() -> bytes:
-    """Return the document as compact JSON, as `rpc.discover` answers it."""
+    """Return the document as compact JSON, the answer to `rpc.discover`."""
     prepared = _read(PREPARED)
-    return msgspec.json.encode(openrpc()) if prepared is None else prepared
+    return msgspec.json.encode(openrpc()) if prepared is None else msgspec.json.format(prepared, indent=-1)
 
 
 def schema_hash(document: bytes) -> str:
-    """Return the short name of a document: the first 16 hex digits of its SHA-256."""
+    """Return the short hash of a document: the first 16 hex digits of its SHA-256."""
     return hashlib.sha256(document).hexdigest()[:HASH_HEX_DIGITS]
 
 
 def error_kinds() -> list[type[SidecarError]]:
-    """List every error a host may see, by code."""
+    """List every error that the host application may receive, by code."""
     found = {error.kind: error for error in _leaves(SidecarError)}
     return sorted(found.values(), key=lambda error: error.code)
 
 
 def files(directory: Path | None = None) -> dict[str, bytes]:
-    """Return what ``rpc-schema/`` holds, by file name; with the examples that stand in ``directory``."""
+    """Return the content of ``rpc-schema/`` by file name, using the examples in ``directory``."""
     from kukuri_sidecar.rpc.python_stub import stub
     from kukuri_sidecar.rpc.reference import reference
     from kukuri_sidecar.rpc.typescript import declarations
@@ -135,7 +141,7 @@ def files(directory: Path | None = None) -> dict[str, bytes]:
 
 
 def write(directory: Path) -> list[str]:
-    """Write the files; returns the names of those that changed."""
+    """Write the files; return the names of those that changed."""
     changed = stale(directory)
     directory.mkdir(exist_ok=True)
     for name, content in files(directory).items():
@@ -145,7 +151,7 @@ def write(directory: Path) -> list[str]:
 
 
 def stale(directory: Path) -> list[str]:
-    """Name the files that are missing or differ from what this version would write."""
+    """Return the names of files that are missing or differ from what this version would write."""
     return [name for name, content in files(directory).items() if _read(directory / name) != content]
 
 
@@ -166,12 +172,13 @@ def _schemas() -> Json:
             structs.append(method.result)
     _, components = msgspec.json.schema_components(structs, ref_template=_REF)
     out: Json = dict(sorted(components.items()))
-    # rpc decodes any object here: the node merges layers before it checks. A patch is a partial Config.
+    # rpc accepts any object here, as the node validates it after merging the layers. A patch is a partial
+    # Config.
     out["InitializeParams"]["properties"]["config"]["anyOf"] = [{"$ref": _REF.format(name="Config")}]
     del out["InitializeParams"]["properties"]["config"]["type"]
     out["AnyEvent"] = {
         "title": "AnyEvent",
-        "description": "The params of an `event` notification. Ignore types you do not know.",
+        "description": "Params of an `event` notification. Ignore events of an unknown `type`.",
         "allOf": [
             {"$ref": _REF.format(name="EventHeader")},
             {"oneOf": [{"$ref": _REF.format(name=event.__name__)} for event in EVENTS]},

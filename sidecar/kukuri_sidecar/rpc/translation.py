@@ -1,4 +1,4 @@
-"""Node events to the events of the contract. Imported with the node, not at start."""
+"""Converts node events to the events of the API. Imported with the node, not at the start."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, node_info_field
 
 
 def translate(event: node.NodeEvent) -> events.Event:
-    """Return what the host sees of a node event."""
+    """Convert a node event for the host application."""
     match event:
         case node.TopicMessage():
             return events.TopicMessageEvent(

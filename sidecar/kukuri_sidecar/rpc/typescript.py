@@ -1,6 +1,6 @@
-"""TypeScript declarations from the OpenRPC document: interfaces, a method map, a union of events.
+"""Generates TypeScript declarations from the OpenRPC document: interfaces, a method map, a union of events.
 
-Our own emitter because it needs neither npm nor a network, and because ours is a small subset of JSON Schema.
+An emitter of our own needs neither npm nor a network, and our schema uses only a small subset of JSON Schema.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ def _field_doc(shape: Json) -> str | None:
     text: str = shape.get("description", "")
     if text and not text.endswith("."):
         text += "."
-    if "default" in shape and "$ref" not in shape:  # the defaults of a group stand at its fields
+    if "default" in shape and "$ref" not in shape:  # defaults of a group are given at its fields
         text += f" Default: {json.dumps(shape['default'])}."
     return text or None
 

@@ -1,4 +1,4 @@
-"""Commands for people. Each is a host like any other: it starts this program and knows only the contract.
+"""Commands for people. Each starts this program as a sidecar and uses only its JSON-RPC API.
 
-So what a person sees is what an application gets, and nothing here is loaded where an application is served.
+So a person sees what an application gets, and none of this is loaded when the program serves an application.
 """

@@ -1,4 +1,4 @@
-"""The whole command line. Declares arguments only; each command is imported when it runs."""
+"""The complete command line. It only declares arguments; each command is imported when it runs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ exit codes:
 
 
 def make_parser() -> argparse.ArgumentParser:
-    """Return the parser of everything that ``kukuri-sidecar`` understands."""
+    """Return the parser of the complete command line."""
     parser = argparse.ArgumentParser(
         prog="kukuri-sidecar",
         description=OVERVIEW,
@@ -74,18 +74,20 @@ def make_parser() -> argparse.ArgumentParser:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run one of ``COMMANDS``; returns the exit code."""
+    """Run one of ``COMMANDS``; return the exit code."""
     from importlib import import_module
 
     from kukuri_sidecar.terminal.failures import explained
+    from kukuri_sidecar.terminal.streams import prepare
 
+    prepare()
     return explained(import_module(f"kukuri_sidecar.terminal.{arguments.command}").run, arguments)
 
 
 def _add(
     commands: argparse._SubParsersAction[argparse.ArgumentParser], name: str, purpose: str
 ) -> argparse.ArgumentParser:
-    """Add a command that starts a node, and what all of these understand."""
+    """Add a command that starts a node, with the options that all of these share."""
     command = commands.add_parser(name, help=purpose, description=purpose[0].upper() + purpose[1:] + ".")
     command.add_argument(
         "--peer", metavar="PEER", action="append", default=[], help="a ticket or ID@HOST:PORT"

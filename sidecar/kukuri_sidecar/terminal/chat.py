@@ -1,4 +1,4 @@
-"""``chat``: talk in a topic. Understands the chat of host-example/node, and plain text of anybody else."""
+"""``chat``: talk in a topic. Reads the messages of host-example/node, and plain text of other programs."""
 
 from __future__ import annotations
 
@@ -11,16 +11,18 @@ from base64 import b64decode, b64encode
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.screen import console, plain, print_json
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
+from kukuri_sidecar.terminal.streams import typed_lines
 
 EXIT_UNDELIVERED = 1
-DELIVERY_S = 30.0  # as long as a message waits for the first neighbour (queue_ttl_ms)
+DELIVERY_S = 30.0  # how long a message waits for the first neighbour (queue_ttl_ms)
 SHORT = 10
 CLEAR_LINE = "\r\x1b[K"
 PROMPT = "› "
+END_KEYS = "Ctrl-Z and Enter" if sys.platform == "win32" else "Ctrl-D"
 
 
 class Chat:
-    """Prints what comes, above the line that is being typed; knows which of our messages are on their way."""
+    """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
     def __init__(self, *, as_json: bool) -> None:
         self._as_json = as_json
@@ -50,25 +52,25 @@ class Chat:
 
         if self._is_live:
             sys.stdout.write(CLEAR_LINE)
-        self._screen.print(Text.assemble((plain(head), style), plain(text)), soft_wrap=True)  # to be copied
+        self._screen.print(Text.assemble((plain(head), style), plain(text)), soft_wrap=True)  # can be copied
         if self._is_live:
             self.prompt()
 
     def prompt(self) -> None:
-        """Say that it is your turn."""
+        """Show the prompt."""
         if self._is_live:
             sys.stdout.write(PROMPT)
             sys.stdout.flush()
 
     def is_delivered(self, message_ids: list[str]) -> bool:
-        """Wait until the fate of every message is known; say whether all were acknowledged."""
+        """Wait until the state of every message is known; return whether all were acknowledged."""
         with self._told:
             self._told.wait_for(lambda: self._fates.keys() >= {*message_ids}, DELIVERY_S)
             return all(self._fates.get(one) == "acked" for one in message_ids)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Send each line of stdin, show what others say; 1 when something was not delivered at the end."""
+    """Send each line of stdin and show messages; return 1 if something was not delivered at the end."""
     chat, sent = Chat(as_json=arguments.json), []
     with Host(own_options(arguments), chat.on_event) as host:
         host.call("events.subscribe", types=["topic.*"])
@@ -76,11 +78,11 @@ def run(arguments: argparse.Namespace) -> int:
         topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer)["topic_id"]
         ticket = host.call("node.ticket")["ticket"]
         if not arguments.json:
-            chat.say(arguments.topic, "  type and press Enter; Ctrl-D ends", style="bold")
+            chat.say(arguments.topic, f"  type and press Enter; {END_KEYS} ends", style="bold")
             if ticket:
                 chat.say(f"a friend can join with --peer {ticket}", style="dim")
-        for line in sys.stdin:
-            if text := line.rstrip("\n"):
+        for text in typed_lines():
+            if text:
                 payload = json.dumps({"name": arguments.name, "text": text}, ensure_ascii=False).encode()
                 try:
                     published = host.call(
@@ -99,7 +101,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _read(event: Json) -> tuple[str, str]:
-    """Return who speaks, as he says himself, and what."""
+    """Return the sender's name, as the message states it, and the text."""
     text = b64decode(event["payload_b64"]).decode(errors="replace")
     who = str(event["delivered_from"][:SHORT])
     try:

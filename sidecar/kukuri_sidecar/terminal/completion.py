@@ -1,4 +1,4 @@
-"""``completion``: what Tab knows in bash, zsh and fish, made from the parser itself."""
+"""``completion``: prints completion scripts for bash, zsh and fish, generated from the argument parser."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _walk(parser: argparse.ArgumentParser, path: str) -> Iterator[tuple[str, Words]]:
-    """Yield each command's path (`` serve dht``, empty for the program) and what may follow it."""
+    """Yield each command's path (`` serve dht``, empty for the program) and the words that may follow it."""
     words: Words = {}
     nested: list[tuple[str, argparse.ArgumentParser]] = []
     for action in parser._actions:

@@ -1,14 +1,13 @@
-"""``doctor``: what keeps peers from meeting, and what to do about it."""
+"""``doctor``: finds out what keeps peers from connecting, and what to do about it."""
 
 from __future__ import annotations
 
 import argparse
-import errno
-import os
 import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kukuri_sidecar.net.bind_error import IN_USE
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.terminal.host import Host, Json, OnEvent, RpcError
 from kukuri_sidecar.terminal.screen import console, grid, mark, plain, print_json
@@ -22,7 +21,7 @@ EXIT_SOMETHING_WRONG = 1
 CLAIMS = ("fail", "warn")
 ANY_PORT = {"net": {"bind_v4": "0.0.0.0:0", "bind_v6": "[::]:0"}}
 
-TITLES = {  # of the checks, in the order in which they are shown while they run
+TITLES = {  # of the checks, in display order
     "udp.egress": "UDP out",
     "udp.inbound": "UDP in",
     "captive_portal": "login pages",
@@ -47,7 +46,7 @@ TITLES = {  # of the checks, in the order in which they are shown while they run
     "dns.own_record": "found by DNS",
 }
 
-START_ERRORS = {  # kind of an ``initialize`` that failed -> which check it answers, with which advice
+START_ERRORS = {  # error kind of a failed ``initialize`` -> the check that it answers, and the advice id
     "profile_in_use": ("profile", "profile_in_use"),
     "identity_corrupt": ("profile", "identity_corrupt"),
     "storage_error": ("profile", "disk_unwritable"),
@@ -55,7 +54,7 @@ START_ERRORS = {  # kind of an ``initialize`` that failed -> which check it answ
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run every check; 0 when nothing is wrong."""
+    """Run every check; return 0 when nothing is wrong."""
     results: dict[str, Json] = {}
     screen = console()
     is_live = sys.stdout.isatty() and not arguments.json
@@ -78,7 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
-    """Return the answer of ``diagnostics.run``; a sidecar that cannot start is the first of its results."""
+    """Return the answer of ``diagnostics.run``; a failed start of the sidecar becomes its first result."""
 
     def on_event(event: Json) -> None:
         results[event["id"]] = event
@@ -90,7 +89,7 @@ def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
     results[first["id"]] = first
     try:
         answer = _diagnose(arguments, {"ephemeral": True, "config": ANY_PORT}, on_event)
-    except RpcError:  # the environment wants it so
+    except RpcError:  # environment variables cause the same error again
         answer = {"results": [], "report": ""}
     rest = [one for one in answer["results"] if one["id"] != first["id"]]
     report = f"cannot start: {first['id']}: {first['evidence']}\n{answer['report'] or ''}"
@@ -107,9 +106,9 @@ def _diagnose(arguments: argparse.Namespace, options: Json, on_event: OnEvent) -
 
 
 def _start_error(error: RpcError) -> Json:
-    """Turn a start that failed into the result of a check; what only the user can mend is raised again."""
+    """Convert a failed start to a check's result; what only the user can fix is raised again."""
     check, advice_id = START_ERRORS.get(error.kind, (None, None))
-    if error.kind == "invalid_config" and os.strerror(errno.EADDRINUSE) in str(error):
+    if error.kind == "invalid_config" and IN_USE in str(error):
         check, advice_id = "port.conflict", "port_taken"
     if check is None or advice_id is None:
         raise error
@@ -117,7 +116,7 @@ def _start_error(error: RpcError) -> Json:
     return {"id": check, "status": "fail", "evidence": evidence, "advice_id": advice_id, "advice": advice}
 
 
-# --- what it looks like ----------------------------------------------------------------------------------
+# --- output ----------------------------------------------------------------------------------------------
 
 
 def _progress(results: Mapping[str, Json], turning: Spinner) -> Group:

@@ -1,4 +1,4 @@
-"""How a command ends that could not do its work: a sentence on stderr, exit codes of api.md section 3."""
+"""Failures of commands: one sentence on stderr, and the exit code for the kind of error."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from kukuri_sidecar.terminal.host import RpcError, SidecarGone
 EXIT_CODES = {"profile_in_use": 3, "identity_corrupt": 4, "internal_error": 70}
 EXIT_REFUSED = 2  # arguments or configuration
 EXIT_INTERNAL_ERROR = 70
-EXIT_INTERRUPTED = 130  # what shells say of Ctrl-C
+EXIT_INTERRUPTED = 130  # as shells report Ctrl-C
 
 
 def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.Namespace) -> int:
-    """Run the command; returns its exit code, or that of its failure."""
+    """Run the command; return its exit code, or that of its failure."""
     try:
         return command(arguments)
     except RpcError as exc:
@@ -25,7 +25,7 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
     except SidecarGone as exc:
         sys.stderr.write(f"kukuri-sidecar {arguments.command}: {exc}\n")
         return EXIT_INTERNAL_ERROR
-    except BrokenPipeError:  # `| head` has seen enough
+    except BrokenPipeError:  # the reader has closed the pipe, as `| head` does
         sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - else the end of the program complains
         return 0
     except KeyboardInterrupt:

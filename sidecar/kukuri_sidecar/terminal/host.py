@@ -1,4 +1,4 @@
-"""A host in a few lines: starts the sidecar, asks, and hands events over."""
+"""A minimal host application: starts a sidecar, sends requests and passes events on."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Any
 
-Json = dict[str, Any]  # Any: what JSON holds
+Json = dict[str, Any]  # Any: any JSON value
 OnEvent = Callable[[Json], None]
-ANSWER_S = 60.0  # no call of ours may take longer
-LEAVE_S = 5.0  # api.md section 3: a sidecar is gone 1.5 s after its host
+ANSWER_S = 60.0  # timeout of one request
+LEAVE_S = 5.0  # a sidecar exits within 1.5 s after its host has gone
 
 
 class RpcError(Exception):
-    """An error answer; ``kind`` as in api.md section 10."""
+    """An error answer; ``kind`` names the type of error."""
 
     def __init__(self, error: Json) -> None:
         super().__init__(error["message"])
@@ -27,11 +27,11 @@ class RpcError(Exception):
 
 
 class SidecarGone(Exception):
-    """The sidecar ended, or does not answer."""
+    """The sidecar has ended or does not answer."""
 
 
 class Host:
-    """One sidecar process. ``on_event`` is called on a thread of ours, with every event in its order."""
+    """One sidecar process. ``on_event`` is called with each event, in order, on a separate thread."""
 
     def __init__(self, arguments: Sequence[str] = (), on_event: OnEvent | None = None) -> None:
         program = [sys.executable, *(() if getattr(sys, "frozen", False) else ("-m", "kukuri_sidecar"))]
@@ -54,7 +54,7 @@ class Host:
     def __exit__(
         self, kind: type[BaseException] | None, exc: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Hang up: the sidecar says goodbye to its peers and ends."""
+        """Close stdin: the sidecar then leaves its topics and exits."""
         assert self._process.stdin is not None  # noqa: S101 - a pipe
         try:
             self._process.stdin.close()
@@ -64,7 +64,7 @@ class Host:
             self._process.wait()
 
     def call(self, method: str, /, **params: object) -> Json:
-        """Return the result. Raises RpcError and SidecarGone."""
+        """Send a request and return its result. Raises RpcError and SidecarGone."""
         answers: SimpleQueue[Json | None] = SimpleQueue()
         with self._lock:
             self._last_id = request_id = self._last_id + 1

@@ -1,4 +1,4 @@
-"""``resolve``: where is an endpoint, by every source at once?"""
+"""``resolve``: finds the addresses of an endpoint, asking every source in parallel."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ EXIT_NOT_FOUND = 1
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print what was found; 1 when nothing was."""
+    """Print what was found; return 1 if there is nothing."""
     screen = console()
     with Host(own_options(arguments)) as host:
         initialize(host, options_of(arguments))

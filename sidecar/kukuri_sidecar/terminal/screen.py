@@ -1,4 +1,4 @@
-"""How things look: colours only on a terminal, never with NO_COLOR; text of strangers cannot steer it."""
+"""Terminal output: colours only on a terminal and without NO_COLOR, and no control codes from peers."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ MARKS = {  # of checks and of health components
 
 
 def console(*, stderr: bool = False) -> Console:
-    """Return where to print; rich itself obeys NO_COLOR and sees whether it is a terminal."""
-    os.environ["UNICODE_VERSION"] = "latest"  # the frozen build has no other table of widths
+    """Return the console to print to; rich itself obeys NO_COLOR and detects a terminal."""
+    os.environ["UNICODE_VERSION"] = "latest"  # the frozen build has no other table of character widths
     from rich.console import Console
 
     return Console(stderr=stderr, highlight=False, emoji=False, markup=False)
 
 
-def load_pictures() -> None:
-    """Import and use what the commands draw with, to see that a frozen build has it."""
+def check_rendering() -> None:
+    """Draw with the modules that the commands use, to verify that a frozen build contains them."""
     from rich.live import Live
     from rich.spinner import Spinner
 
@@ -44,7 +44,7 @@ def load_pictures() -> None:
 
 
 def mark(state: str, *words: object) -> Text:
-    """Return the sign of a state, in its colour, and ``words`` in the terminal's own."""
+    """Return the symbol of a state in its colour, followed by ``words`` in the default colour."""
     from rich.text import Text
 
     colour, sign = MARKS[state]
@@ -52,7 +52,7 @@ def mark(state: str, *words: object) -> Text:
 
 
 def grid(*columns: str) -> Table:
-    """Return a table without lines; ``>`` before a heading puts the column's text to the right."""
+    """Return a table without lines; ``>`` before a heading aligns its column to the right."""
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="dim", show_header=any(columns))
@@ -63,11 +63,11 @@ def grid(*columns: str) -> Table:
 
 
 def plain(text: object) -> str:
-    """Return text of somebody else so that it cannot steer our terminal."""
+    """Replace control characters in untrusted text, so that it cannot control the terminal."""
     return "".join(char if char.isprintable() else " " for char in str(text))
 
 
 def print_json(value: object) -> None:
-    """Print one line of JSON, at once."""
+    """Print one line of JSON and flush it."""
     sys.stdout.write(json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n")
     sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""What the commands have in common: which sidecar to start, and for whom."""
+"""Functions by which all commands start their sidecar."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kukuri_sidecar.terminal.host import Host, Json
 
 
 def options_of(arguments: argparse.Namespace) -> Json:
-    """Return the options of ``initialize`` that the arguments ask for."""
+    """Return the options of ``initialize`` for these arguments."""
     options: Json = {"config": {"bootstrap_peers": arguments.peer} if arguments.peer else {}}
     if arguments.data_dir is None:
         return {"ephemeral": True, **options}
@@ -24,5 +24,5 @@ def initialize(host: Host, options: Json) -> Json:
 
 
 def own_options(arguments: argparse.Namespace) -> list[str]:
-    """Return what the sidecar's own command line gets."""
+    """Return the arguments for the sidecar's own command line."""
     return ["--config", arguments.config] if arguments.config else []

@@ -1,4 +1,4 @@
-"""``watch``: a node at work, once a second: its health, its topics, its peers and how much flows."""
+"""``watch``: shows a node's health, topics, peers and traffic, updated every second."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 PERIOD_S = 1.0
-HISTORY = 40  # seconds in the little curves
+HISTORY = 40  # seconds shown in the graphs
 BARS = " ▁▂▃▄▅▆▇█"
-MAX_ROWS = 12  # peers and topics each: a page of a terminal
+MAX_ROWS = 12  # peers and topics each, to fit on one terminal page
 ONLINE = {"online": "online", "local_only": "local network", "offline": "no network"}
-SHORT = 10  # characters of an id that a person compares
+SHORT = 10  # characters shown of an id
 
 
 @dataclass
 class View:
-    """What is shown, and what was before."""
+    """The latest data of the node, and the history of its traffic."""
 
     info: Json = field(default_factory=dict)
     health: Json = field(default_factory=dict)
@@ -41,7 +41,7 @@ class View:
     down: deque[int] = field(default_factory=lambda: deque(maxlen=HISTORY))
 
     def look(self, host: Host) -> None:
-        """Ask the sidecar for everything."""
+        """Request all data from the sidecar."""
         self.info = host.call("node.info")
         self.health = host.call("health.get")
         self.metrics = host.call("metrics.get")
@@ -52,7 +52,7 @@ class View:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Show until Ctrl-C, or for ``--seconds``."""
+    """Show the view until Ctrl-C, or for ``--seconds``."""
     view, screen = View(), console()
     with Host(own_options(arguments)) as host:
         initialize(host, options_of(arguments))
@@ -68,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
             with Live(console=screen, screen=True, auto_refresh=False) as live:
                 for _ in looks:
                     live.update(draw(view), refresh=True)
-        else:  # a pipe gets the last view
+        else:  # a pipe gets only the last view
             for _ in looks:
                 pass
             if view.info:
@@ -77,16 +77,16 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
-    """Look once a second, for so long or until Ctrl-C."""
+    """Update the view once a second, for ``seconds`` or until Ctrl-C."""
     is_over = threading.Event()
-    # A KeyboardInterrupt is lost when it comes during an import or in a finalizer, and drawing has both.
+    # A KeyboardInterrupt is lost if it occurs during an import or in a finalizer, and drawing involves both.
     signal.signal(signal.SIGINT, lambda *_: is_over.set())
     ends = time.monotonic() + seconds
     while not is_over.is_set() and time.monotonic() < ends:
         try:
             view.look(host)
         except SidecarGone:
-            if is_over.is_set():  # a terminal's Ctrl-C reaches the sidecar too
+            if is_over.is_set():  # Ctrl-C in a terminal reaches the sidecar too
                 return
             raise
         yield
@@ -94,7 +94,7 @@ def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
 
 
 def draw(view: View) -> Group:
-    """Return the picture."""
+    """Render the view."""
     from rich.console import Group
     from rich.text import Text
 

@@ -1,4 +1,4 @@
-"""Codecs and ids: bytes <-> frozen values.
+"""Codecs and identifiers: bytes <-> immutable values.
 
-No state, no time, no I/O; every decoder raises DecodeError and nothing else.
+No state, no time, no I/O. Decoders raise DecodeError and no other exception.
 """

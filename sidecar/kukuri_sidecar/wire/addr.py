@@ -1,4 +1,4 @@
-"""Where an endpoint can be reached: socket addresses, host names, relay URLs; what a *peer* string says."""
+"""Addresses of endpoints: socket addresses, host names and relay URLs; the parsed form of a *peer* string."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from kukuri_sidecar.wire.ids import EndpointId
 MAX_PORT = 65535
 MAPPED_PREFIX = "fd15:70a:510b:"  # iroh src/socket/mapped_addrs.rs
 MAX_HOST_NAME_CHARS = 253  # RFC 1035 section 3.1: 255 bytes on the wire
-MAX_RELAY_URL_CHARS = 512  # ours: twice a maximal host name; real ones have 40 characters
+MAX_RELAY_URL_CHARS = 512  # our limit: twice the longest host name; real URLs have 40 characters
 
 _IPV4_BYTES = 4
 _LABEL = re.compile(r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?", re.ASCII | re.IGNORECASE)
 _NUMBER = re.compile(r"[0-9]+|0x[0-9a-f]*", re.ASCII | re.IGNORECASE)
-_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)  # printable, no blank, some authority
+_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)  # printable ASCII without spaces, an authority
 
 
 class SocketAddr(NamedTuple):
-    """A canonical IP literal (no brackets, no scope) and a UDP port. Sorts and hashes as a pair of values.
+    """A canonical IP literal (no brackets, no scope id) and a UDP port.
 
-    Port 0 can come from the wire and is kept; nobody can dial it.
+    Port 0 is kept when it comes from the network, although it cannot be dialled.
     """
 
     host: str
@@ -31,7 +31,7 @@ class SocketAddr(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> SocketAddr:
-        """Parse ``1.2.3.4:5`` or ``[::1]:5``; DecodeError otherwise (host names too)."""
+        """Parse ``1.2.3.4:5`` or ``[::1]:5``. Raises DecodeError for anything else, also for host names."""
         host, port = split_host_port(text)
         return cls(_canonical_ip(host), port)
 
@@ -39,7 +39,7 @@ class SocketAddr(NamedTuple):
     def from_packed(cls, ip: bytes, port: int) -> SocketAddr:
         """Build from 4 or 16 address bytes in network order and a port 0-65535."""
         if len(ip) == _IPV4_BYTES:
-            return cls(f"{ip[0]}.{ip[1]}.{ip[2]}.{ip[3]}", port)  # a third of the cost of ipaddress
+            return cls(f"{ip[0]}.{ip[1]}.{ip[2]}.{ip[3]}", port)  # three times as fast as ipaddress
         return cls(str(ipaddress.IPv6Address(ip)), port)
 
     @property
@@ -55,7 +55,7 @@ class SocketAddr(NamedTuple):
 
     @property
     def is_ipv6(self) -> bool:
-        """Say which socket family can reach this address."""
+        """Whether this is an IPv6 address."""
         return ":" in self.host
 
     def __str__(self) -> str:
@@ -63,18 +63,18 @@ class SocketAddr(NamedTuple):
 
 
 class HostPort(NamedTuple):
-    """A host name or IP literal that a user typed, and a port; resolved when dialled."""
+    """A host name or IP literal that a user entered, and a port. Names are resolved at dial time."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> HostPort:
-        """Parse ``name:5``, ``1.2.3.4:5`` or ``[::1]:5``; DecodeError otherwise.
+        """Parse ``name:5``, ``1.2.3.4:5`` or ``[::1]:5``. Raises DecodeError for anything else.
 
-        IP literals become canonical. Names are ASCII (international names in their ``xn--`` form). A name
-        that ends in a number is refused: resolvers read ``1.2.3`` or ``0x7f.1`` as an address (WHATWG URL
-        standard, "ends in a number").
+        IP literals become canonical. Names must be ASCII (international names in their ``xn--`` form). A name
+        that ends in a number is refused, because resolvers read ``1.2.3`` or ``0x7f.1`` as an address (WHATWG
+        URL standard, "ends in a number").
         """
         host, port = split_host_port(text)
         labels = host.removesuffix(".").split(".")
@@ -89,7 +89,7 @@ class HostPort(NamedTuple):
 
 
 class EndpointAddr(NamedTuple):
-    """An endpoint and where it can be reached."""
+    """An endpoint id with its socket addresses and relay URLs."""
 
     endpoint_id: EndpointId
     direct: tuple[SocketAddr, ...] = ()
@@ -97,7 +97,7 @@ class EndpointAddr(NamedTuple):
 
 
 class PeerHint(NamedTuple):
-    """What a *peer* string (id, ``id@host:port`` or ticket) says. Only the id is certain."""
+    """The content of a *peer* string (id, ``id@host:port`` or ticket). The addresses may be wrong."""
 
     endpoint_id: EndpointId
     hosts: tuple[HostPort, ...] = ()
@@ -105,7 +105,10 @@ class PeerHint(NamedTuple):
 
 
 def split_host_port(text: str) -> tuple[str, int]:
-    """Split ``host:port``; IPv6 literals, and only they, stand in brackets. DecodeError on anything else."""
+    """Split ``host:port``. Raises DecodeError.
+
+    IPv6 literals must have brackets, other hosts must not.
+    """
     host, colon, port = text.rpartition(":")
     if not colon or not host:
         raise DecodeError("address", 0, "host:port expected")
@@ -123,7 +126,7 @@ def split_host_port(text: str) -> tuple[str, int]:
 
 
 def is_ip_literal(host: HostPort) -> bool:
-    """Say whether the place needs no name server."""
+    """Say whether the host is an IP address, so that no DNS query is needed."""
     try:
         ipaddress.ip_address(host.host)
     except ValueError:
@@ -132,15 +135,16 @@ def is_ip_literal(host: HostPort) -> bool:
 
 
 def is_mapped(host: str) -> bool:
-    """Say whether the IP address is one of our own making, which stands for a peer behind a relay."""
+    """Say whether the IP address is one of our placeholders for a peer behind a relay."""
     return host.startswith(MAPPED_PREFIX)
 
 
 def is_relay_url(text: str) -> bool:
-    """Say whether ``text`` can name a relay: http or https, printable ASCII, at most 512 characters.
+    """Say whether ``text`` can be a relay URL: http or https, printable ASCII, at most 512 characters.
 
-    iroh takes any URL here (``data:x`` included, seen with its 1.2.0 wheel); nobody can use those, so callers
-    drop them. Not a URL parser: the relay driver still has to refuse what it cannot dial.
+    iroh accepts any URL here, even ``data:x`` (tested with its 1.2.0 wheel). Callers drop those, because no
+    relay can be reached there. This is not a full URL check: the relay driver may still be unable to dial the
+    URL.
     """
     return len(text) <= MAX_RELAY_URL_CHARS and _RELAY_URL.fullmatch(text) is not None
 

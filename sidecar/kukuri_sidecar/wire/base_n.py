@@ -1,7 +1,7 @@
-"""Text forms of bytes: RFC 4648 base32 without padding, and z-base-32.
+"""Base32 encodings: RFC 4648 without padding, and z-base-32.
 
-Both write 5 bits per character, most significant first; unused low bits of the last character are zero and a
-decoder refuses anything else, so each value has one text (per letter case).
+Both write 5 bits per character, most significant first. The decoders require the unused low bits of the last
+character to be zero, so each value has exactly one text, apart from letter case.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ ZBASE32 = "ybndrfg8ejkmcpqxot1uwisza345h769"  # z-base-32, as in pkarr's names
 
 _TO_ZBASE32 = str.maketrans(BASE32, ZBASE32)
 _TO_BASE32 = str.maketrans(ZBASE32, BASE32)
-_IMPOSSIBLE_TAILS = frozenset({1, 3, 6})  # characters beyond whole groups of 8 that no byte count produces
+_IMPOSSIBLE_TAILS = frozenset({1, 3, 6})  # lengths modulo 8 that no number of bytes is encoded to
 
 
 def encode_base32(data: bytes) -> str:
@@ -46,6 +46,6 @@ def _decode(text: str, alphabet: str, codec: str) -> bytes:
         raise DecodeError(codec, len(text), "no whole number of bytes has this length")
     standard = text if alphabet is BASE32 else text.translate(_TO_BASE32)
     data = base64.b32decode(standard.upper() + "=" * (-len(text) % 8))
-    if encode_base32(data) != standard:  # RFC 4648 section 3.5: base64.b32decode lets these pass
+    if encode_base32(data) != standard:  # base64.b32decode ignores these bits (RFC 4648 section 3.5)
         raise DecodeError(codec, len(text) - 1, "unused bits of the last character are set")
     return data

@@ -1,19 +1,20 @@
 """Bencoding (BEP 3): integers, byte strings, lists and dicts with byte-string keys, as KRPC carries them.
 
-The decoder takes canonical bytes only (sorted unique keys, shortest numbers), so ``encode(decode(data)) ==
-data`` and a value can be signed or hashed after it was parsed. One datagram can cost at most 2,048 bytes,
-depth 8, 512 items and 20 digits (trust.md M6).
+The decoder accepts canonical bytes only (sorted unique keys, shortest numbers), so ``encode(decode(data)) ==
+data`` and a value can be signed or hashed after parsing. Limits against hostile datagrams: 2,048 bytes,
+nesting depth 8, 512 items, integers of 20 digits.
 
-Why our own and not bencode2 0.3.38 (2-core VM, decode / encode in thousands per second):
+Why not the package bencode2 0.3.38? Decodes / encodes in thousands per second on a 2-core VM:
 
+                                  this module        bencode2
     ping query                      144 / 330       2,990 / 3,250
     find_node answer, 8 nodes       114 / 290       2,340 / 2,680
     get answer with a signed item    66 / 190       1,380 / 1,790
     get_peers answer, 50 peers       24 /  81         620 /   840
 
-The node sends at most 100 queries a second, so the difference is 0.2 % of a core. bencode2 has no bound on
-items or digits (2,000 digits are an integer to it), names no offset, and is 0.65 MB of native code for each
-platform.
+The node sends at most 100 queries a second, so the difference is 0.2 % of a core. bencode2 does not limit
+items or digits (it accepts an integer of 2,000 digits), its errors have no offset, and it adds 0.65 MB of
+native code per platform.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from kukuri_sidecar.errors import DecodeError
 Value: TypeAlias = "int | bytes | list[Value] | dict[bytes, Value]"
 Encodable: TypeAlias = "int | bytes | Sequence[Encodable] | Mapping[bytes, Encodable]"
 
-MAX_BYTES = 2_048  # trust.md M6; the largest legal answer, 20 nodes and a value of 1,000 bytes, takes 1,757
+MAX_BYTES = 2_048  # the largest legal answer, 20 nodes and a value of 1,000 bytes, takes 1,757
 MAX_DEPTH = 8
 MAX_ITEMS = 512  # libtorrent allows 500
 MAX_DIGITS = 20  # a 64-bit integer has 19, an unsigned one 20
@@ -37,13 +38,13 @@ _INT = re.compile(rb"i(0|-?[1-9][0-9]{0,%d})e" % (MAX_DIGITS - 1))
 
 
 class Encoded(bytes):
-    """Bytes that are bencoded already: ``encode`` writes them verbatim."""
+    """Already bencoded bytes, which ``encode`` writes unchanged."""
 
     __slots__ = ()
 
 
 def encode(value: Encodable) -> bytes:
-    """Return the canonical form of ``value``; dict keys in any order, ``Encoded`` parts as they are."""
+    """Return ``value`` in canonical bencoding. Dict keys may come in any order."""
     out: list[bytes] = []
     _write(value, out)
     return b"".join(out)
@@ -78,7 +79,10 @@ def _write(value: Encodable, out: list[bytes]) -> None:
 
 
 def _read(data: bytes, at: int, depth: int, left: list[int]) -> tuple[Value, int]:
-    """Read the value at ``at``; ``left[0]`` items may still follow in the whole message."""
+    """Read the value at ``at`` and return it with its end.
+
+    ``left[0]`` is the number of items that the rest of the message may still have.
+    """
     left[0] -= 1
     if left[0] < 0:
         raise DecodeError("bencode", at, f"more than {MAX_ITEMS} items")

@@ -1,11 +1,11 @@
-"""How sidecars recognise each other where a plain Rust node sees nothing: bytes behind messages it ignores.
+"""Capability flags by which sidecars recognise each other, in trailing bytes that plain Rust nodes ignore.
 
     e1 53 43   magic
     01         version
-    n          flags, little-endian, as many bytes as there are
+    n          flags, little-endian, in all remaining bytes
 
-They stand behind the addresses in peer data, carried by everybody, and behind an empty IHave between
-neighbours. Both are no-ops for iroh-gossip, verified live (gossip-wire.md section 1).
+The bytes follow the addresses in peer data, which every node forwards unchanged, and an empty IHave between
+neighbors. iroh-gossip 0.101 treats both as no-ops (tested with real nodes).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from enum import IntFlag
 
 from kukuri_sidecar.wire.gossip_messages import IHave, encode
 
-MAX_BYTES = 32  # what every node has to carry for us
+MAX_BYTES = 32  # all nodes of a topic have to forward them
 _MAGIC = b"\xe1SC"
 _VERSION = 1
 
@@ -23,26 +23,26 @@ class Capability(IntFlag):
     """What a sidecar understands beyond iroh-gossip."""
 
     ENVELOPES = 1  # verifies signed envelopes v1
-    CONTROL = 2  # reads what stands behind an empty IHave
-    COPIES = 4  # a payload that it has already costs its sender no link, and is acknowledged late
+    CONTROL = 2  # reads the trailing bytes of an empty IHave
+    COPIES = 4  # does not Prune a neighbor for a duplicate payload, and delays QUIC ACKs
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:
-    """Return the bytes to stand behind peer data or an empty IHave."""
+    """Return the trailing bytes for peer data or an empty IHave."""
     flags = int(capabilities)
     return _MAGIC + bytes([_VERSION]) + flags.to_bytes(max(1, (flags.bit_length() + 7) // 8), "little")
 
 
 def decode_capabilities(trailer: bytes) -> Capability | None:
-    """Read them; None when the bytes are not ours. Flags and versions of the future are tolerated."""
+    """Parse trailing bytes; None if they are not ours. Unknown flags and newer versions are accepted."""
     if len(trailer) <= len(_MAGIC) + 1 or len(trailer) > MAX_BYTES or not trailer.startswith(_MAGIC):
         return None
     return Capability(int.from_bytes(trailer[len(_MAGIC) + 1 :], "little") & int(OURS))
 
 
 def control_body(capabilities: Capability) -> bytes:
-    """Return a message body that says hello to a sidecar and nothing to anybody else."""
+    """Return an empty IHave that tells a sidecar our capabilities. Other nodes ignore it."""
     return encode(IHave(())) + encode_capabilities(capabilities)

@@ -1,7 +1,7 @@
-"""Compact peers and nodes (BEP 5 "Contact Encoding", BEP 32): address bytes, then the port, big-endian.
+"""Compact peer and node info (BEP 5 "Contact Encoding", BEP 32): address bytes, then the port, big-endian.
 
-A peer has 6 bytes on IPv4 and 18 on IPv6, a node its 20-byte id before that. Port 0 is passed on: the wire
-can carry it, nobody can be reached there.
+A peer takes 6 bytes on IPv4 and 18 on IPv6; a node has its 20-byte id in front. Port 0 is decoded as it is,
+although it cannot be dialled.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _PORT_BYTES = 2
 
 
 class NodeInfo(NamedTuple):
-    """What one node tells of another: its id and where it is. Nothing of it is proven."""
+    """Id and address of a DHT node. When another node reported them, they are unverified."""
 
     node_id: DhtNodeId
     addr: SocketAddr
@@ -31,7 +31,7 @@ class NodeInfo(NamedTuple):
 def encode_peer(addr: SocketAddr) -> bytes:
     """Return the 6 or 18 bytes of ``addr``."""
     host, port = addr
-    # The short way costs 0.5 us, ipaddress 1.6 us, and an answer holds eight of them.
+    # This takes 0.5 us, ipaddress 1.6 us, and an answer has eight addresses.
     packed = addr.packed if ":" in host else bytes(map(int, host.split(".")))
     return packed + port.to_bytes(_PORT_BYTES, "big")
 
@@ -44,7 +44,7 @@ def decode_peer(data: bytes) -> SocketAddr:
 
 
 def encode_nodes(nodes: Iterable[NodeInfo]) -> bytes:
-    """Return ``nodes`` one behind the other; all must be of one family."""
+    """Return ``nodes`` concatenated. All must be of one address family."""
     return b"".join(node_id + encode_peer(addr) for node_id, addr in nodes)
 
 

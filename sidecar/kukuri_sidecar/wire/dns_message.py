@@ -1,8 +1,8 @@
-"""DNS messages (RFC 1035) as far as endpoint records need them: TXT answers, read with bounds and written.
+"""Codec for the part of DNS messages (RFC 1035) that endpoint records need: TXT answers.
 
-Reading costs at most 1,232 bytes, 64 records, 16 strings per TXT, 8 jumps per name with pointers strictly
-backwards, and 4 KiB of expanded names and texts (trust.md M6). Other types and classes, the authority and the
-additional section are skipped.
+Limits against hostile messages: 1,232 bytes, 64 records, 16 strings per TXT, 8 compression pointers per name,
+which must point backwards, and 4 KiB of expanded names and texts. Other types and classes, the authority
+section and the additional section are skipped.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError, LocalProtocolError
 
-MAX_MESSAGE_BYTES = 1_232  # what resolvers send without fragments (DNS flag day 2020); pkarr has 1,000
+MAX_MESSAGE_BYTES = 1_232  # the largest size without IP fragmentation (DNS flag day 2020); pkarr has 1,000
 MAX_RECORDS = 64
 MAX_TXT_STRINGS = 16
 MAX_JUMPS = 8
@@ -44,7 +44,7 @@ class TxtRecord(NamedTuple):
 
 
 class RecordHead(NamedTuple):
-    """A record without its data, which takes ``size`` bytes."""
+    """A record without its data, which has ``size`` bytes."""
 
     name: str
     type: int
@@ -54,7 +54,7 @@ class RecordHead(NamedTuple):
 
 
 class DnsMessage(NamedTuple):
-    """A message and its TXT answers; ``question`` is the name that was asked for, as in ``TxtRecord``."""
+    """A message with its TXT answers. ``question`` is the queried name, in the form of ``TxtRecord.name``."""
 
     id: int
     flags: int
@@ -63,9 +63,9 @@ class DnsMessage(NamedTuple):
 
 
 def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_RESPONSE) -> bytes:
-    """Return a message that answers with ``records``; repeated names are pointers.
+    """Return a response with ``records``. Repeated names are compressed.
 
-    LocalProtocolError for names and strings that DNS cannot carry.
+    Raises LocalProtocolError for names and strings that DNS cannot carry.
     """
     out = bytearray(HEADER.pack(id, flags, 0, len(records), 0, 0))
     written: dict[str, int] = {}
@@ -75,7 +75,7 @@ def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_R
 
 
 def decode_message(data: bytes) -> DnsMessage:
-    """Parse a message; the records of a truncated one are not looked at. Raises DecodeError("dns")."""
+    """Parse a message. The records of a truncated one are ignored. Raises DecodeError("dns")."""
     if len(data) > MAX_MESSAGE_BYTES:
         raise DecodeError("dns", MAX_MESSAGE_BYTES, f"more than {MAX_MESSAGE_BYTES} bytes")
     if len(data) < HEADER.size:
@@ -95,7 +95,7 @@ def decode_message(data: bytes) -> DnsMessage:
 
 
 def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> None:
-    """Append a record. ``written`` maps names to where they stand in ``out``, for pointers, and grows."""
+    """Append a record. ``written`` maps names to their offsets in ``out``, for compression; it grows."""
     name, ttl_s, strings = record
     if not strings or any(len(string) > MAX_STRING_BYTES for string in strings):
         raise LocalProtocolError(f"TXT strings of {[len(string) for string in strings]} bytes")
@@ -105,7 +105,7 @@ def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> Non
 
 
 def write_name(out: bytearray, name: str, written: dict[str, int]) -> None:
-    """Append ``name``, ending in a pointer where ``written`` says that its end stands already."""
+    """Append ``name``. A suffix that is in ``written`` becomes a compression pointer."""
     labels = name.split(".")
     if sum(len(label) + 1 for label in labels) + 1 > MAX_NAME_BYTES:
         raise LocalProtocolError(f"DNS name of {len(name)} characters")
@@ -123,7 +123,10 @@ def write_name(out: bytearray, name: str, written: dict[str, int]) -> None:
 
 
 class Reader:
-    """A position in a message, and how many expanded bytes it may still yield. Raises DecodeError("dns")."""
+    """Reads a message from front to back. All methods raise DecodeError("dns").
+
+    The size of names and texts after decompression is limited for the whole message.
+    """
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -132,7 +135,7 @@ class Reader:
 
     @property
     def at(self) -> int:
-        """How many bytes were read."""
+        """The offset of the next byte."""
         return self._at
 
     def take(self, size: int) -> bytes:
@@ -149,7 +152,7 @@ class Reader:
         return RecordHead(self.name(), *RECORD.unpack(self.take(RECORD.size)))
 
     def record(self) -> TxtRecord | None:
-        """Read one record; None when it is no TXT of class IN."""
+        """Read one record. None if it is not a TXT record of class IN."""
         name, type_, class_, ttl_s, size = self.head()
         if (type_, class_) != (TYPE_TXT, CLASS_IN):
             self.take(size)
@@ -180,10 +183,13 @@ class Reader:
         return name
 
     def name(self) -> str:
-        """Read a name, following pointers; the position ends behind its first pointer or its root."""
+        """Read a name and follow its compression pointers.
+
+        The next read starts after the first pointer, or after the root label if there is no pointer.
+        """
         labels: list[str] = []
         size, jumps, resume = 1, 0, None
-        limit = self._at  # a pointer must lead before the part of the name that it stands in
+        limit = self._at  # a pointer must point before the part of the name that it is in: no loops
         while (length := self.take(1)[0]) != 0:
             at = self._at - 1
             if length >= _POINTER:

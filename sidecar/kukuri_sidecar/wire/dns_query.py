@@ -1,6 +1,6 @@
-"""DNS questions (RFC 1035, RFC 6891), asked and answered: what a client sends and what a small server says.
+"""Codec for DNS queries (RFC 1035, RFC 6891) of a client, and for the answers of a server of TXT records.
 
-A server here has TXT records and nothing else; the question comes back byte for byte, as clients check it.
+An answer repeats the question byte for byte, because clients compare it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.dns_message import (
     write_txt,
 )
 
-PLAIN_BYTES = 512  # RFC 1035 section 4.2.1: an answer by UDP to who says nothing of larger ones
+PLAIN_BYTES = 512  # RFC 1035 section 4.2.1: the largest UDP answer to a client without EDNS
 ANY = 255
 SOA = 6
 
@@ -38,7 +38,7 @@ _TIMES = struct.Struct(">IIIII")  # of an SOA: serial, refresh, retry, expire, m
 
 
 class Rcode(IntEnum):
-    """How a question went."""
+    """DNS response codes."""
 
     NO_ERROR = 0
     FORMAT_ERROR = 1
@@ -49,7 +49,7 @@ class Rcode(IntEnum):
 
 
 class Question(NamedTuple):
-    """One question, and what its answer must repeat or respect."""
+    """A client's query."""
 
     id: int
     flags: int
@@ -57,21 +57,22 @@ class Question(NamedTuple):
     """Lower case, without a final dot."""
     type: int
     section: bytes
-    """The question as it came, in the case that the asker chose."""
+    """The question section as received. The answer repeats it, with the client's mix of upper and lower
+    case."""
     max_bytes: int
-    """Of an answer by UDP."""
+    """The largest UDP answer that the client accepts."""
     has_edns: bool
 
 
 def encode_question(name: str, id: int) -> bytes:
-    """Return a question to a resolver for the TXT records of ``name``; answers of 1,232 bytes are welcome."""
+    """Return a query to a resolver for the TXT records of ``name``. The answer may have 1,232 bytes."""
     out = bytearray(HEADER.pack(id, _RECURSION_DESIRED, 1, 0, 0, 1))
     write_name(out, name, {})
     return bytes(out + _QUESTION_TAIL.pack(TYPE_TXT, CLASS_IN) + _opt())
 
 
 def decode_question(data: bytes) -> Question:
-    """Parse a client's message. Raises DecodeError("dns") unless it is one plain question of class IN."""
+    """Parse a client's query. Raises DecodeError("dns") unless it is one question of class IN or ANY."""
     if not HEADER.size <= len(data) <= MAX_MESSAGE_BYTES:
         raise DecodeError("dns", len(data), "no question has this size")
     id_, flags, questions, answers, authorities, additional = HEADER.unpack_from(data)
@@ -81,7 +82,7 @@ def decode_question(data: bytes) -> Question:
     name = reader.name()
     at = HEADER.size
     while length := data[at]:
-        if length > MAX_LABEL_BYTES:  # it could only lead into the header, and would not survive the echo
+        if length > MAX_LABEL_BYTES:  # a pointer, which would be wrong when the answer repeats it
             raise DecodeError("dns", at, "a question has no pointers")
         at += 1 + length
     type_, class_ = _QUESTION_TAIL.unpack(reader.take(_QUESTION_TAIL.size))
@@ -89,7 +90,7 @@ def decode_question(data: bytes) -> Question:
     if class_ not in (CLASS_IN, ANY):
         raise DecodeError("dns", reader.at, "not of class IN")
     max_bytes, has_edns = PLAIN_BYTES, False
-    for _ in range(min(additional, 2)):  # an OPT, and a signature that we do not look at
+    for _ in range(min(additional, 2)):  # an OPT record, and perhaps a signature, which is ignored
         reader.name()
         record_type, size, _, data_bytes = RECORD.unpack(reader.take(RECORD.size))
         reader.take(data_bytes)
@@ -107,9 +108,10 @@ def encode_answer_to(
     zone_ttl_s: int = 0,
     by_udp: bool = True,
 ) -> bytes:
-    """Return our answer. ``zone`` is ours: its SOA stands beside an answer without records (RFC 2308).
+    """Return the answer to ``question``.
 
-    An answer that the asker's UDP does not take has no records and says that it is truncated.
+    ``zone`` is the zone for which this server is authoritative; its SOA is added to an answer without records
+    (RFC 2308). An answer too large for the client's UDP limit becomes a truncated one without records.
     """
     flags = FLAG_RESPONSE | question.flags & _RECURSION_DESIRED | rcode
     flags |= _AUTHORITATIVE if zone is not None else 0
@@ -129,25 +131,25 @@ def encode_answer_to(
 
 
 def encode_truncated(question: Question) -> bytes:
-    """Return the answer that makes the asker come again by TCP."""
+    """Return a truncated answer, after which the client repeats its query by TCP."""
     flags = FLAG_RESPONSE | FLAG_TRUNCATED | question.flags & _RECURSION_DESIRED
     header = HEADER.pack(question.id, flags, 1, 0, 0, int(question.has_edns))
     return header + question.section + (_opt() if question.has_edns else b"")
 
 
 def _write_soa(out: bytearray, zone: str, ttl_s: int, written: dict[str, int]) -> None:
-    """Append the start of authority, whose last field says how long a *no* may be remembered."""
+    """Append the SOA record, whose last field is the TTL of negative answers."""
     write_name(out, zone, written)
     data_at = len(out) + RECORD.size
     out += bytes(RECORD.size)
-    write_name(out, zone, written)  # nobody transfers the zone from this server
+    write_name(out, zone, written)  # the primary's name is never used: there are no zone transfers
     write_name(out, f"hostmaster.{zone}", written)
     out += _TIMES.pack(1, 3600, 600, 86_400, ttl_s)
     RECORD.pack_into(out, data_at - RECORD.size, SOA, CLASS_IN, ttl_s, len(out) - data_at)
 
 
 def _names_in(question: Question) -> dict[str, int]:
-    """Return where the name in the question and its parents stand; nothing for names with dots in labels."""
+    """Return the offsets of the question's name and its parents; empty if a label contains a dot."""
     if "\\" in question.name or not question.name:
         return {}
     written, at = {}, HEADER.size

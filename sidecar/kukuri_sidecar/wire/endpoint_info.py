@@ -1,8 +1,8 @@
-"""What an endpoint publishes about itself: TXT records ``_iroh.<z-base-32 key>`` with ``key=value`` texts.
+"""The addresses that an iroh endpoint publishes, as TXT records ``_iroh.<z-base-32 key>`` of ``key=value``.
 
-One record per value, keys ``relay``, ``addr`` and ``user-data``, TTL 30 s; the same in pkarr packets and in
-DNS (there with an origin domain behind the name). Sources: iroh 1.0.3 iroh-dns/src/attrs.rs,
-endpoint_info.rs; iroh-wire.md 3.1.
+There is one record per value, with the key ``relay``, ``addr`` or ``user-data`` and a TTL of 30 s. pkarr
+packets and DNS use the same records; in DNS an origin domain follows the name. Source: iroh 1.0.3
+iroh-dns/src/attrs.rs, endpoint_info.rs.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, sign_packet
 
 TTL_S = 30  # iroh's DEFAULT_PKARR_TTL
 MAX_USER_DATA_BYTES = 245  # a TXT string less "user-data="
-MAX_OWN_DNS_BYTES = 500  # then even an answer of mainline, with 20 nodes, is not fragmented
+MAX_OWN_DNS_BYTES = 500  # so that even mainline's answers, which add 20 nodes, are not fragmented
 
 
 class EndpointData(NamedTuple):
-    """The published part of an endpoint's addresses. Who signed it is known, that it is true is not."""
+    """The addresses that an endpoint publishes. Its signature does not prove that they are correct."""
 
     addresses: tuple[SocketAddr, ...] = ()
     relay_urls: tuple[str, ...] = ()
@@ -38,7 +38,7 @@ class EndpointData(NamedTuple):
 
 
 def record_name(endpoint_id: EndpointId, origin: str = "") -> str:
-    """Return the owner name of an endpoint's records, below ``origin`` in DNS."""
+    """Return the owner name of an endpoint's records; in DNS it is below ``origin``."""
     name = f"_iroh.{encode_zbase32(endpoint_id)}"
     return f"{name}.{origin.removesuffix('.')}" if origin else name
 
@@ -46,10 +46,11 @@ def record_name(endpoint_id: EndpointId, origin: str = "") -> str:
 def sign_endpoint_data(
     secret: SecretKey, data: EndpointData, timestamp_us: int, *, ttl_s: int = TTL_S
 ) -> SignedPacket:
-    """Return the packet that publishes ``data``, in the order iroh writes: relays, addresses, user data.
+    """Return the signed packet with ``data``, in iroh's order: relays, addresses, user data.
 
-    Its DNS message keeps within 500 bytes: last addresses are left out, then last relays. LocalProtocolError
-    for user data above 245 bytes or an unusable relay URL. iroh reads a value only up to a second ``=``.
+    To keep the DNS message within 500 bytes, the last addresses are left out, then the last relays. Raises
+    LocalProtocolError for user data above 245 bytes or an unusable relay URL. iroh reads a value only up to a
+    second ``=``.
     """
     if not all(map(is_relay_url, data.relay_urls)):
         raise LocalProtocolError(f"no relay URLs: {data.relay_urls}")
@@ -63,19 +64,19 @@ def sign_endpoint_data(
         dns = encode_answer([TxtRecord(name, ttl_s, (text,)) for text in texts])
         if len(dns) <= MAX_OWN_DNS_BYTES:
             return sign_packet(secret, dns, timestamp_us)
-        (addresses or relays).pop()  # name and user data alone take at most 338 bytes
+        (addresses or relays).pop()  # the loop ends: name and user data alone take at most 338 bytes
 
 
 def parse_packet(packet: SignedPacket) -> EndpointData:
-    """Return what ``packet`` says about its own key. Raises DecodeError("dns") for a broken message."""
+    """Return the addresses of the endpoint that signed ``packet``. Raises DecodeError("dns")."""
     return parse_records(decode_message(packet.dns), record_name(packet.public_key))
 
 
 def parse_records(message: DnsMessage, name: str) -> EndpointData:
-    """Return what the TXT records of ``name`` (see ``record_name``) say; others are ignored.
+    """Return the content of the TXT records of ``name`` (see ``record_name``); others are ignored.
 
-    As iroh, values that make no sense are skipped, and the strings of one record are one text. Unlike iroh,
-    which then drops the whole packet, unknown keys are skipped too.
+    As in iroh, invalid values are skipped, and the strings of one record are joined. Unknown keys are skipped
+    too, whereas iroh drops the whole packet.
     """
     addresses: dict[SocketAddr, None] = {}
     relay_urls: dict[str, None] = {}
@@ -104,7 +105,7 @@ def _texts(relays: Iterable[str], addresses: Iterable[SocketAddr], user_data: st
 
 
 def _socket_addr(text: str) -> SocketAddr | None:
-    """Parse an ``addr`` value; None for a custom transport (``<hex id>_<hex data>``) and for nonsense."""
+    """Parse an ``addr`` value; None for a custom transport (``<hex id>_<hex data>``) or invalid text."""
     try:
         return SocketAddr.parse(text)
     except DecodeError:

@@ -1,7 +1,7 @@
-"""Signed envelope v1: who wrote a gossip payload, when and in which order. Carried as a message's content.
+"""Signed envelope v1: the author, time and sequence number of a gossip payload. It is the message's content.
 
     off  size
-      0     4  magic f5 53 47 31; f5 never starts UTF-8, so text and JSON cannot collide
+      0     4  magic f5 53 47 31; f5 never starts UTF-8, so no text or JSON begins like this
       4     1  flags: bit 0 sealed payload, bit 1 fragment header, bit 2 author key is not the node key
       5    32  author
      37     6  the author's clock, Unix ms
@@ -10,8 +10,8 @@
      51     n  payload
      51+n  64  Ed25519 over "iroh-sidecar/gossip-envelope/1" 00, the topic id and everything before
 
-Integers are big-endian. The topic is signed but not carried, so an envelope cannot be moved to another one.
-Time and replay windows are the receiver's business. Source: gossip-wire.md section 6.
+Integers are big-endian. The topic id is signed but not carried, so an envelope is invalid in any other topic.
+The receiver must check the timestamp and detect replays itself. The format is our own.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HEADER = struct.Struct(">4sB32sHIII")  # the clock is 2 + 4 bytes
 
 
 class Envelope(NamedTuple):
-    """A parsed envelope. Nothing is proven before ``verify_envelope``."""
+    """A parsed envelope. It is unverified until ``verify_envelope`` returns True."""
 
     flags: int
     author: EndpointId
@@ -58,9 +58,9 @@ def seal(
     seq: int,
     flags: int = 0,
 ) -> bytes:
-    """Return the content to publish in ``topic_id``: ``payload`` and 115 bytes around it.
+    """Return the message content for ``topic_id``: a signed envelope with ``payload``.
 
-    ``ts_ms`` is Unix time below 2^48, ``session`` and ``seq`` are u32; LocalProtocolError otherwise.
+    ``ts_ms`` is Unix time below 2^48, ``session`` and ``seq`` are u32. Raises LocalProtocolError otherwise.
     """
     if flags & ~_KNOWN_FLAGS or ts_ms >> 48 or session >> 32 or seq >> 32:
         raise LocalProtocolError(f"envelope fields out of range: {flags=} {ts_ms=} {session=} {seq=}")
@@ -70,10 +70,10 @@ def seal(
 
 
 def parse_envelope(content: bytes) -> Envelope | None:
-    """Take a message's content apart; None when it is no envelope but a plain message. Costs no cryptography.
+    """Parse a message's content; None if it is a plain message. The signature is not checked.
 
-    Raises DecodeError("envelope") when it claims to be one but has flags of another version: neither
-    deliver nor forward that.
+    Raises DecodeError("envelope") for unknown flags, which mean a newer version. Such a message must be
+    neither delivered nor forwarded.
     """
     if len(content) < OVERHEAD_BYTES or not content.startswith(_MAGIC):
         return None
@@ -94,5 +94,5 @@ def parse_envelope(content: bytes) -> Envelope | None:
 
 
 def verify_envelope(envelope: Envelope, topic_id: TopicId) -> bool:
-    """Say whether the author signed this for ``topic_id``. Costs 55 us: ask after dedup and rate limits."""
+    """Say whether the author signed this for ``topic_id``. Takes 55 us: deduplicate and rate-limit first."""
     return verify(envelope.author, _CONTEXT + topic_id + envelope.signed, envelope.signature)

@@ -1,11 +1,11 @@
-"""Messages of ``/iroh-gossip/1`` and their frames on a unidirectional stream.
+"""Messages of ``/iroh-gossip/1`` and their frames on a unidirectional QUIC stream.
 
-A *body* is the postcard form of one message; a *frame* is its length as u32 big-endian, then the body. The
-first frame of a stream holds the 32-byte topic id, every other one a message of that topic. Sources:
-iroh-gossip v0.101.0 src/proto/{topic,hyparview,plumtree}.rs, src/net/util.rs; gossip-wire.md 1 and 2.
+A *body* is one message in postcard encoding; a *frame* is the length of the body as u32 big-endian, then the
+body. The first frame of a stream holds the 32-byte topic id, every other frame a message of that topic.
+Source: iroh-gossip v0.101.0 src/proto/{topic,hyparview,plumtree}.rs, src/net/util.rs.
 
-Messages are tuples for speed, so ``==`` does not see the class: ``IHave(()) == ShuffleReply(())``. Match on
-their types.
+Messages are tuples for speed, so ``==`` ignores the class: ``IHave(()) == ShuffleReply(())``. Match on the
+types.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ from kukuri_sidecar.wire.postcard import (
 ALPN = "/iroh-gossip/1"
 DEFAULT_MAX_MESSAGE_BYTES = 4_096  # iroh-gossip src/proto.rs:69
 MIN_MAX_MESSAGE_BYTES = 512  # iroh-gossip src/proto.rs:72
-MAX_ROUND = 0xFFFF  # u16; saturate here, upstream adds unchecked
+MAX_ROUND = 0xFFFF  # u16; our counting stops here, whereas iroh-gossip adds without an overflow check
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-_TREE_MAGIC = b"\xe1ST"  # "source tree"; ours, behind a Gossip message
+_TREE_MAGIC = b"\xe1ST"  # "source tree", our extension: trailing bytes of a Gossip message
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
 _GOSSIP_FIXED_BYTES = 2 + ID_BYTES + 2  # discriminants, id, scope with a round < 128
 _MIN_PEER_BYTES = ID_BYTES + 1
 _MAX_IHAVE_BYTES = ID_BYTES + 3  # a round takes up to 3 bytes
-_new_id = bytes.__new__  # an id without its length check, where the read after it proves the length
+_new_id = bytes.__new__  # skips the length check; the read after the id fails if the id is cut short
 _CONTENT_LENGTH_AT = 2 + ID_BYTES  # in a Gossip body
 
 
@@ -59,20 +59,20 @@ class PeerInfo(NamedTuple):
 
 
 class Join(NamedTuple):
-    """Let me into the topic; ``data`` is the sender's peer data."""
+    """Asks to join the topic. ``data`` is the sender's peer data."""
 
     data: bytes | None
 
 
 class ForwardJoin(NamedTuple):
-    """``peer`` wants in; passed on until ``ttl`` is 0."""
+    """``peer`` asks to join the topic. Forwarded until ``ttl`` is 0."""
 
     peer: PeerInfo
     ttl: int
 
 
 class Shuffle(NamedTuple):
-    """A sample of ``origin``'s views on a random walk of ``ttl`` hops."""
+    """A sample of ``origin``'s views, sent on a random walk of ``ttl`` hops."""
 
     origin: EndpointId
     nodes: tuple[PeerInfo, ...]
@@ -80,30 +80,30 @@ class Shuffle(NamedTuple):
 
 
 class ShuffleReply(NamedTuple):
-    """A sample of the sender's views, straight to the origin of a Shuffle."""
+    """A sample of the sender's views, sent directly to the origin of a Shuffle."""
 
     nodes: tuple[PeerInfo, ...]
 
 
 class Neighbor(NamedTuple):
-    """Be my neighbor; or the answer yes."""
+    """Asks the receiver to become a neighbor, or accepts such a request."""
 
     priority: Priority
     data: bytes | None
 
 
 class Disconnect(NamedTuple):
-    """No longer your neighbor; ``alive``: the sender stays in the topic. ``respond`` is false and ignored."""
+    """Ends the neighbor relation. ``alive``: the sender stays in the topic. ``respond`` is unused."""
 
     alive: bool
     respond: bool = False
 
 
 class Gossip(NamedTuple):
-    """A payload; ``id`` is what the sender claims. ``round`` counts hops, None means scope *neighbors*.
+    """A payload with the id that the sender claims. ``round`` counts hops; None means scope *neighbors*.
 
-    ``tree`` is between sidecars: the first bytes of the id of the message whose way this one takes, or none.
-    Rust nodes ignore it and do not pass it on.
+    ``tree`` is our extension for sidecars: the first bytes of the id of the message whose broadcast tree this
+    one follows, or empty. Rust nodes ignore it and do not forward it.
     """
 
     id: MessageId
@@ -113,18 +113,18 @@ class Gossip(NamedTuple):
 
 
 class Prune(NamedTuple):
-    """I had that already: send me announcements only."""
+    """Asks for announcements instead of payloads, because the last payload was a duplicate."""
 
 
 class Graft(NamedTuple):
-    """Send me payloads, and the one called ``id`` now if it is not None."""
+    """Asks for payloads instead of announcements, and for the payload ``id`` now if it is not None."""
 
     id: MessageId | None
     round: int
 
 
 class IHave(NamedTuple):
-    """Announcement of payloads as (id, round) pairs."""
+    """Announces payloads as (id, round) pairs."""
 
     items: tuple[tuple[MessageId, int], ...]
 
@@ -135,7 +135,7 @@ GossipMessage: TypeAlias = (
 
 
 def encode(message: GossipMessage) -> bytes:
-    """Return the body of ``message``. Rounds and times to live must be 0-65535; nothing is checked here."""
+    """Return the body of ``message``. Rounds and TTLs must be 0-65535, which is not checked."""
     if isinstance(message, Gossip):
         content = message.content
         round_ = message.round
@@ -156,18 +156,17 @@ def encode(message: GossipMessage) -> bytes:
 
 
 def decode(body: bytes) -> GossipMessage:
-    """Parse a body; bytes behind the message are ignored, as postcard does. Raises DecodeError("gossip").
+    """Parse a body. Trailing bytes are ignored, as in postcard. Raises DecodeError("gossip").
 
-    Ids are not checked to be curve points: see ``keys.is_valid_endpoint_id`` before passing one on.
+    Ids are not checked to be curve points: call ``keys.is_valid_endpoint_id`` before forwarding one.
     """
     return _decode(body)[0]
 
 
 def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
-    """Parse a body; return also what follows the message, ignored by upstream. Raises DecodeError("gossip").
+    """Parse a body and return its trailing bytes too. Raises DecodeError("gossip").
 
-    An empty IHave with a trailer is a no-op for upstream, so it can carry messages of our own
-    (gossip-wire.md 1).
+    iroh-gossip ignores an empty IHave with trailing bytes, so it can carry messages of our own.
     """
     message, end = _decode(body)
     return message, body[end:]
@@ -176,7 +175,7 @@ def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
 def max_content_bytes(max_message_bytes: int) -> int:
     """Return the largest content that fits a frame at rounds 0-127: 4057 for 4096.
 
-    A message that no longer fits when a round above 127 takes a second byte is refused by ``frame``.
+    Higher rounds take a second byte. ``frame`` refuses a message that no longer fits because of it.
     """
     room = max_message_bytes - 1 - _GOSSIP_FIXED_BYTES
     size = room
@@ -191,10 +190,10 @@ def max_ihave_items(max_message_bytes: int) -> int:
 
 
 def frame(body: bytes, max_bytes: int) -> bytes:
-    """Return ``body`` behind its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
+    """Return ``body`` after its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
 
-    One byte tighter than what a receiver takes: a body of exactly ``max_bytes`` can arrive but not be
-    relayed. Upstream's send half dies of trying (gossip-wire.md U1).
+    Receivers accept a body of exactly ``max_bytes`` but cannot forward it: after such an attempt, an
+    iroh-gossip node sends nothing more to its neighbors.
     """
     if len(body) >= max_bytes:
         raise DecodeError("frame", max_bytes, f"a body of {len(body)} bytes is beyond the limit of senders")
@@ -202,36 +201,39 @@ def frame(body: bytes, max_bytes: int) -> bytes:
 
 
 def stream_header(topic_id: TopicId) -> bytes:
-    """Return the first frame of a stream. Write it together with the first message: upstream waits for it."""
+    """Return the first frame of a stream. Write it together with the first message.
+
+    While a Rust node waits for the rest of a header, it reads nothing else from the connection.
+    """
     return b"\x00\x00\x00\x20" + topic_id
 
 
 class FrameReader:
-    """Cuts one incoming stream into bodies, however the transport splits it.
+    """Splits an incoming stream into bodies.
 
-    Holds at most one incomplete frame (4 + ``max_bytes``), never what a length merely declares. Each byte is
-    copied a fixed number of times.
+    It buffers at most one incomplete frame (4 + ``max_bytes`` bytes) and allocates nothing for a length that
+    is only declared. Each byte is copied a fixed number of times.
     """
 
     __slots__ = ("_limit_of", "_max_bytes", "_needed", "_partial", "failure", "topic_id")
 
     def __init__(self, max_bytes: int, limit_of: Callable[[TopicId], int] | None = None) -> None:
-        """``max_bytes`` bounds every frame; ``limit_of`` may name another bound once the topic is known."""
+        """Limit frames to ``max_bytes``, or to what ``limit_of`` returns once the topic is known."""
         self._max_bytes = max_bytes
         self._limit_of = limit_of
         self._partial = bytearray()
-        self._needed = LENGTH_BYTES  # of the partial frame, before it is worth looking at
+        self._needed = LENGTH_BYTES  # bytes that the partial frame needs before it can be parsed
         self.failure: DecodeError | None = None
-        """Why the stream is of no use any more; ``feed`` raises it from now on."""
+        """Why the stream cannot be read any further; ``feed`` raises it from now on."""
         self.topic_id: TopicId | None = None
         """The topic of the stream; None until its first frame is complete."""
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Take the next bytes of the stream; return the bodies they complete, for ``decode``.
+        """Take the next bytes of the stream; return the bodies that they complete, for ``decode``.
 
-        Raises DecodeError("frame") at a length above the limit or a first frame without a topic id, and at
-        every call after that; answer with STOP_SENDING. When ``data`` holds complete bodies before the bad
-        frame, they are returned and the next call raises.
+        Raises DecodeError("frame") for a length above the limit or a first frame without a topic id, and on
+        every call after that; the caller should then send STOP_SENDING. If ``data`` has complete bodies
+        before the bad frame, they are returned and the next call raises.
         """
         if self.failure is not None:
             raise self.failure
@@ -298,7 +300,7 @@ def _read_gossip(body: bytes) -> tuple[Gossip, int]:
     if size >= 0x80:
         size, start = read_varint(body, _CONTENT_LENGTH_AT)
     end = start + size
-    scope = body[end]  # IndexError when anything before is cut short
+    scope = body[end]  # IndexError if anything before it is cut short
     if scope == 1:
         round_, next_ = None, end + 1
     elif scope == 0:
@@ -317,7 +319,7 @@ def _read_gossip(body: bytes) -> tuple[Gossip, int]:
 def _read_ihave(body: bytes) -> tuple[IHave, int]:
     count, offset = read_varint(body, 2)
     items = []
-    for _ in range(count):  # every item takes bytes, so a false count ends in an error soon
+    for _ in range(count):  # each item takes bytes, so a wrong count soon ends in an error
         end = offset + ID_BYTES
         id_ = _new_id(MessageId, body[offset:end])
         round_ = body[end]  # IndexError when the id is cut short

@@ -1,22 +1,22 @@
-"""BLAKE3 and SHA-512 as names: of gossip messages and of topics."""
+"""Ids derived by hashing: of gossip messages and of topics."""
 
 from __future__ import annotations
 
 import hashlib
 from typing import Literal, assert_never
 
-from blake3 import blake3  # 1 ms to import (measured): no reason to be lazy
+from blake3 import blake3  # takes 1 ms, so a lazy import is not worth it
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, MessageId, TopicId
 
 TopicDerivation = Literal["blake3", "kukuri_hint", "sha512"]
 
-MAX_TOPIC_NAME_BYTES = 256  # api.md 4.6
+MAX_TOPIC_NAME_BYTES = 256
 
 
 def content_hash(content: bytes) -> bytes:
-    """Return BLAKE3-256 of a gossip message's content, which is its id and nothing else.
+    """Return BLAKE3-256 of a gossip message's content, which is the message's id.
 
     Source: iroh-gossip v0.101.0 src/proto/plumtree.rs:35.
     """
@@ -29,16 +29,16 @@ def message_id(content: bytes) -> MessageId:
 
 
 def proof_bits(endpoint_id: EndpointId) -> int:
-    """Return the work behind an endpoint id: the zero bits at the begin of BLAKE3("kukuri/pow/1" + id).
+    """Return an endpoint id's proof of work: the leading zero bits of BLAKE3("kukuri/pow/1" + id).
 
-    Somebody who wants n of them tries 2**n keys, 60 us each (trust.md S2).
+    An id with n zero bits takes about 2**n keys to find, at 60 us each.
     """
     digest = blake3(b"kukuri/pow/1" + endpoint_id).digest()
     return 8 * len(digest) - int.from_bytes(digest, "big").bit_length()
 
 
 def tracker_message_hash(content: bytes) -> bytes:
-    """Return how distributed-topic-tracker names a gossip message: SHA-512(content)[:32].
+    """Return distributed-topic-tracker's hash of a gossip message: SHA-512(content)[:32].
 
     Source: distributed-topic-tracker 0.3.5 src/gossip/receiver.rs.
     """
@@ -46,10 +46,10 @@ def tracker_message_hash(content: bytes) -> bytes:
 
 
 def derive_topic_id(name: str, derive: TopicDerivation) -> TopicId:
-    """Turn a topic's name into its id. DecodeError("topic") unless the name is 1-256 bytes of UTF-8.
+    """Derive a topic's id from its name. Raises DecodeError("topic") unless it has 1-256 bytes of UTF-8.
 
     ``blake3``: BLAKE3(name). ``kukuri_hint``: BLAKE3("hint/" + name). ``sha512``: the first 32 bytes of
-    SHA-512(name), as distributed-topic-tracker does. Source: api.md 4.6.
+    SHA-512(name), as in distributed-topic-tracker.
     """
     try:
         raw = name.encode()

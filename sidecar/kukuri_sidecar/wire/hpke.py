@@ -1,13 +1,14 @@
-"""HPKE (RFC 9180) as the Rust crate ed25519-dalek-hpke does it: one suite, one message per key, base mode.
+"""HPKE (RFC 9180) as in the Rust crate ed25519-dalek-hpke: one suite, one message per key, base mode.
 
     key length u64 LE = 32 | ephemeral X25519 public key[32] | ciphertext and tag[n + 16]
 
-Suite: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305. The receiver's X25519 key is his Ed25519
-key's: the secret scalar is SHA-512(seed)[:32], clamped. Info and associated data are the crate's own.
+Suite: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305. The receiver's X25519 key is derived from
+its Ed25519 key: the secret scalar is SHA-512(seed)[:32], clamped. Info and associated data are the crate's
+constants.
 
-The only importer of ``cryptography`` in this layer: its X25519 refuses all-zero secrets, as RFC 9180 section
-7.1.4 demands, and PyNaCl has no ChaCha20Poly1305 that ``keys`` could lend. HKDF is written out; it is four
-lines. Source: RFC 9180 sections 4.1, 5.1 and 7; ed25519-dalek-hpke 0.0.5 src/lib.rs.
+No other module of this layer imports ``cryptography``; its X25519 refuses all-zero shared secrets, as RFC
+9180 section 7.1.4 demands. HKDF takes four lines and is written out. Source: RFC 9180 sections 4.1, 5.1 and
+7; ed25519-dalek-hpke 0.0.5 src/lib.rs.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ _BASE_MODE = b"\x00"
 _NONCE_BYTES = 12
 _LENGTH = KEY_BYTES.to_bytes(8, "little")
 _HEADER_BYTES = len(_LENGTH) + KEY_BYTES
-_INFO = b"arbitrary_info_bytes"  # sic: the crate's constants
+_INFO = b"arbitrary_info_bytes"  # sic: constants of the crate
 _ASSOCIATED_DATA = b"arbitrary_seal_bytes"
 
 
 def seal(receiver_seed: bytes, plaintext: bytes, ephemeral: bytes) -> bytes:
-    """Encrypt for the Ed25519 key of ``receiver_seed`` (both sides know it where this is used).
+    """Encrypt for the Ed25519 key of ``receiver_seed``; both sides know this seed where ``seal`` is used.
 
-    ``ephemeral`` is 32 fresh random bytes, never used before: the same ones reveal the plaintext.
+    ``ephemeral`` must be 32 fresh random bytes. If they are ever reused, the plaintext can be recovered.
     """
     receiver = _x25519(receiver_seed).public_key()
     sender = X25519PrivateKey.from_private_bytes(ephemeral)
@@ -48,7 +49,7 @@ def seal(receiver_seed: bytes, plaintext: bytes, ephemeral: bytes) -> bytes:
 
 
 def open_sealed(seed: bytes, data: bytes) -> bytes:
-    """Decrypt with the 32-byte Ed25519 ``seed``; DecodeError("hpke") for anything not sealed for it."""
+    """Decrypt with the 32-byte Ed25519 ``seed``. Raises DecodeError("hpke") if ``data`` is not for it."""
     if len(data) < OVERHEAD_BYTES:
         raise DecodeError("hpke", len(data), f"{OVERHEAD_BYTES} bytes expected")
     if not data.startswith(_LENGTH):
@@ -89,7 +90,7 @@ def _extract(suite: bytes, salt: bytes, label: bytes, key: bytes) -> bytes:
 
 
 def _expand(suite: bytes, key: bytes, label: bytes, info: bytes, size: int) -> bytes:
-    """One block of HKDF-Expand is enough: nothing here is longer than a hash."""
+    """Return one block of HKDF-Expand, which is enough because no output is longer than a hash."""
     return hmac.digest(key, size.to_bytes(2, "big") + _VERSION + suite + label + info + b"\x01", "sha256")[
         :size
     ]

@@ -1,4 +1,4 @@
-"""The names of things, 32 or 20 bytes. Each is ``bytes`` with a type: cheap as a dict key, never mixed up."""
+"""Identifiers of 32 or 20 bytes, each kind a subclass of ``bytes`` so that type checkers keep them apart."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ SHORT_HEX_DIGITS = 10  # as iroh-base prints ids in logs
 
 
 class _Id(bytes):
-    """A value of fixed size; subclasses give it a meaning."""
+    """Base class: bytes of a fixed size."""
 
     __slots__ = ()
     _codec: ClassVar[str] = "id"
     _size: ClassVar[int] = ID_BYTES
 
     def __new__(cls, raw: bytes) -> Self:
-        """Take exactly as many bytes as the kind has; DecodeError otherwise."""
+        """Raise DecodeError unless ``raw`` has the size of this kind of id."""
         if len(raw) != cls._size:
             raise DecodeError(cls._codec, len(raw), f"{cls._size} bytes expected, {len(raw)} given")
         return super().__new__(cls, raw)
 
     @classmethod
     def from_hex(cls, text: str) -> Self:
-        """Parse lower-case hex digits, the only form in our JSON; DecodeError otherwise."""
+        """Parse lower-case hex digits, the only form in our JSON. Raises DecodeError for anything else."""
         if len(text) != 2 * cls._size or not set(text) <= set("0123456789abcdef"):
             raise DecodeError(cls._codec, 0, f"{2 * cls._size} lower-case hex digits expected")
         return cls(bytes.fromhex(text))
@@ -49,7 +49,7 @@ class EndpointId(_Id):
 
 
 class TopicId(_Id):
-    """The name of a gossip topic."""
+    """The id of a gossip topic."""
 
     __slots__ = ()
     _codec = "topic_id"
@@ -63,7 +63,7 @@ class MessageId(_Id):
 
 
 class DhtNodeId(_Id):
-    """The 160-bit name of a Mainline DHT node (BEP 5, BEP 42)."""
+    """The 160-bit id of a Mainline DHT node (BEP 5, BEP 42)."""
 
     __slots__ = ()
     _codec = "dht_node_id"
@@ -71,7 +71,7 @@ class DhtNodeId(_Id):
 
 
 class Target(_Id):
-    """Where a DHT look-up goes: an infohash (BEP 5) or the SHA-1 that names an item (BEP 44)."""
+    """The key of a DHT look-up: an infohash (BEP 5), or the SHA-1 under which an item is stored (BEP 44)."""
 
     __slots__ = ()
     _codec = "target"

@@ -1,6 +1,6 @@
-"""Ed25519 keys (RFC 8032). The only importer of PyNaCl.
+"""Ed25519 keys and signatures (RFC 8032). No other module imports PyNaCl.
 
-Costs per call (2-core VM): sign 20 us, verify 55 us, point check 44 us, each on top of hashing the message.
+Time per call on a 2-core VM, without hashing the message: sign 20 us, verify 55 us, point check 44 us.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-MAX_CHECKED_IDS = 4_096  # ours: a full passive view in each of 64 topics is half of it; 0.7 MB when full
+MAX_CHECKED_IDS = 4_096  # our limit: twice the full passive views of 64 topics; 0.7 MB when full
 
 
 class SecretKey:
-    """The private half of an endpoint's identity, made from its 32-byte seed; DecodeError for other lengths.
+    """An endpoint's private key, made from its 32-byte seed. Raises DecodeError for other lengths.
 
-    Neither ``repr`` nor ``str`` shows the secret, and two keys compare by object identity, never by content:
-    compare ``endpoint_id`` instead.
+    Neither ``repr`` nor ``str`` shows the secret. Two keys are never equal, even with the same content:
+    compare their ``endpoint_id`` instead.
     """
 
     __slots__ = ("_endpoint_id", "_expanded")
@@ -57,7 +57,7 @@ class SecretKey:
 
 
 def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
-    """Say whether ``signature`` is ``endpoint_id``'s signature of ``message``; never raises.
+    """Say whether ``signature`` is ``endpoint_id``'s signature of ``message``. Never raises.
 
     Low-order and non-canonical keys fail, as in iroh (``verify_strict``, iroh-base src/key.rs).
     """
@@ -71,11 +71,11 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
 
 
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:
-    """Say whether the id is a public key that can ever prove itself. Cached; a miss costs 44 us.
+    """Say whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
 
     libsodium is stricter than Rust's decoder: it also refuses low-order and non-canonical points, which iroh
-    passes on but never accepts in a handshake. So drop the *entry* that holds a bad id, not the frame, and
-    never pass one on: a Rust peer kills the stream for a non-point (gossip-wire.md sections 1 and 2).
+    forwards but never accepts in a handshake. So drop only the *entry* with a bad id, not the whole frame.
+    Never forward a bad id: a Rust peer stops reading the stream if an id is not a curve point.
     """
     return _is_valid_point(endpoint_id)
 

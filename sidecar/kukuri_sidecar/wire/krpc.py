@@ -1,7 +1,7 @@
-"""Messages of the Mainline DHT as values: BEP 5, with the fields of BEP 32, 42, 43, 44 and 51.
+"""Messages of the Mainline DHT as values: BEP 5 KRPC, with the fields of BEP 32, 42, 43, 44 and 51.
 
-``krpc_encode`` turns them into datagrams, ``krpc_decode`` back. They are tuples for speed, so ``==`` does not
-see the class: match types.
+``krpc_encode`` turns them into datagrams, ``krpc_decode`` back. They are tuples for speed, so ``==`` ignores
+the class: match on the types.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, Target
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
 VERSION = b"KS\x00\x01"  # exactly 4 bytes: mainline's decoder drops messages with any other length
-TID_BYTES = 4  # ours; mainline >= 6 drops queries with any other length (mainline-dht.md section 0.2)
-MAX_TID_BYTES = 64  # theirs, echoed
+TID_BYTES = 4  # of our queries; mainline >= 6 drops queries with any other length
+MAX_TID_BYTES = 64  # of queries from others; our answers repeat them
 MAX_TOKEN_BYTES = 64  # bittorrent-dht has 20, libtorrent and mainline 4
 
 
 class ErrorCode(IntEnum):
-    """BEP 5 "Errors", BEP 44 "Errors". Others exist and travel as plain numbers."""
+    """Error codes of BEP 5 and BEP 44. Unknown codes are kept as plain numbers."""
 
-    UNREADABLE = 0  # ours, never sent: an answer that makes no sense
+    UNREADABLE = 0  # never sent: stands for a malformed answer
     GENERIC = 201
     SERVER = 202
     PROTOCOL = 203
@@ -37,38 +37,39 @@ class ErrorCode(IntEnum):
 
 
 class Want(IntFlag):
-    """Which families of nodes an answer should hold (BEP 32); nothing means the family of the datagram."""
+    """Address families of the nodes in an answer (BEP 32). ``NOTHING`` means the family of the datagram."""
 
     NOTHING = 0
     NODES = 1
     NODES6 = 2
 
 
-# --- what a query asks ---------------------------------------------------------------------------------
+# --- arguments of queries ------------------------------------------------------------------------------
 
 
 class Ping(NamedTuple):
-    """Are you there?"""
+    """Asks whether the node is alive."""
 
 
 class FindNode(NamedTuple):
-    """Whom do you know near ``target``? Also what an unknown method with a target is taken for."""
+    """Asks for the nodes closest to ``target``. Unknown methods with a target are decoded as this one."""
 
     target: Target
     want: Want = Want.NOTHING
 
 
 class GetPeers(NamedTuple):
-    """Who announced ``info_hash``?"""
+    """Asks for the peers that announced ``info_hash``."""
 
     info_hash: Target
     want: Want = Want.NOTHING
 
 
 class AnnouncePeer(NamedTuple):
-    """The sender takes part in ``info_hash`` at ``port``, or at the port it sends from when ``implied_port``.
+    """Announces the sender as a peer of ``info_hash``, at ``port`` or at its UDP port (``implied_port``).
 
-    ``port`` is None only beside ``implied_port``; ours always carries it, libtorrent insists.
+    ``port`` may be None only with ``implied_port``. Our own queries always have it, because libtorrent
+    requires it.
     """
 
     info_hash: Target
@@ -78,10 +79,10 @@ class AnnouncePeer(NamedTuple):
 
 
 class Get(NamedTuple):
-    """What is stored at ``target``? Leave the value out unless its seq exceeds ``seq``.
+    """Asks for the item at ``target``. The value is left out unless its seq is greater than ``seq``.
 
-    Look-ups for mutable items always give a seq (0 when nothing is known). ``token`` is ours: it proves the
-    address when an earlier answer held a value back; others ignore it.
+    Look-ups of mutable items always give a seq (0 if none is known). ``token`` is our extension: it validates
+    the sender's address after an answer that withheld the value. Other nodes ignore it.
     """
 
     target: Target
@@ -91,7 +92,7 @@ class Get(NamedTuple):
 
 
 class PutMutable(NamedTuple):
-    """Store ``item``, provided that the stored seq is ``cas`` when given."""
+    """Asks to store ``item``; with ``cas``, only if the stored seq equals it."""
 
     item: MutableItem
     token: bytes
@@ -99,14 +100,14 @@ class PutMutable(NamedTuple):
 
 
 class PutImmutable(NamedTuple):
-    """Store ``value`` under its hash."""
+    """Asks to store ``value`` under its hash."""
 
     value: Encoded
     token: bytes
 
 
 class SampleInfohashes(NamedTuple):
-    """Which infohashes do you keep (BEP 51)?"""
+    """Asks for a sample of the infohashes that the node stores (BEP 51)."""
 
     target: Target
     want: Want = Want.NOTHING
@@ -121,18 +122,18 @@ Args: TypeAlias = (
 
 
 class Query(NamedTuple):
-    """A question that can be answered."""
+    """A valid query."""
 
     tid: bytes
     sender_id: DhtNodeId
     args: Args
     read_only: bool = False
-    """The sender does not serve and must not enter a routing table (BEP 43)."""
+    """The sender answers no queries and must not enter a routing table (BEP 43)."""
     version: bytes | None = VERSION
 
 
 class BadQuery(NamedTuple):
-    """A question that can only be answered with this error."""
+    """An invalid query, to be answered with this error."""
 
     tid: bytes
     code: ErrorCode
@@ -140,7 +141,7 @@ class BadQuery(NamedTuple):
 
 
 class Samples(NamedTuple):
-    """The answer part of ``sample_infohashes``: ask again in ``interval_s``, ``total`` are kept."""
+    """Result of ``sample_infohashes``: the node stores ``total``; ask again after ``interval_s``."""
 
     interval_s: int
     total: int
@@ -148,7 +149,7 @@ class Samples(NamedTuple):
 
 
 class Response(NamedTuple):
-    """An answer. Which fields are there depends on the question; None or empty means absent."""
+    """An answer. Its fields depend on the query; None or empty means absent."""
 
     tid: bytes
     sender_id: DhtNodeId
@@ -162,12 +163,12 @@ class Response(NamedTuple):
     signature: bytes | None = None
     samples: Samples | None = None
     ip: SocketAddr | None = None
-    """The asker's address as the answerer sees it (BEP 42)."""
+    """The receiver's address as the sender sees it (BEP 42)."""
     version: bytes | None = VERSION
 
 
 class Error(NamedTuple):
-    """A refusal. ``code`` may be any number; ``text`` is for logs."""
+    """An error answer. ``code`` may be any number; ``text`` is for logs."""
 
     tid: bytes
     code: int

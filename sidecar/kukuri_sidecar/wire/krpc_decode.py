@@ -1,8 +1,7 @@
-"""Datagrams -> KRPC messages (BEP 5 "KRPC Protocol").
+"""Decoder for KRPC messages (BEP 5 "KRPC Protocol").
 
-Strict in what it makes of a message, tolerant where real peers differ: unknown keys, ``want`` strings and
-methods, transaction ids of any length up to 64, a ``v`` or ``ip`` of any form, nodes of a broken length,
-answers without token, errors that are no list (mainline-dht.md 1.2, 2.3, 3.5).
+It tolerates what real DHT nodes send: unknown keys, ``want`` strings and methods, transaction ids of up to 64
+bytes, malformed ``v``, ``ip`` and node lists, responses without a token, and errors that are not a list.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ from kukuri_sidecar.wire.krpc import (
 )
 from kukuri_sidecar.wire.mutable_item import MAX_SALT_BYTES, MAX_SEQ, MAX_VALUE_BYTES, MutableItem
 
-MAX_TEXT_CHARS = 100  # of a foreign error, for logs
+MAX_TEXT_CHARS = 100  # of a received error text, for logs
 MAX_VERSION_BYTES = 16  # real ones have 4
 
 _Dict = dict[bytes, Value]
@@ -53,7 +52,7 @@ _WANT = {b"n4": Want.NODES, b"n6": Want.NODES6}
 
 
 class _Refused(Exception):
-    """The query gets this error."""
+    """The query must be answered with this error."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(text)
@@ -62,7 +61,7 @@ class _Refused(Exception):
 
 
 def decode(data: bytes) -> Message:
-    """Parse a datagram. Raises DecodeError("krpc") when it cannot even be answered or attributed."""
+    """Parse a datagram. Raises DecodeError("krpc") if it can neither be answered nor matched to a query."""
     try:
         message = bencode.decode(data)
     except DecodeError as error:
@@ -117,7 +116,7 @@ def _parse_args(method: Value | None, args: _Dict) -> Args:
             return _put(args)
         case b"sample_infohashes":
             return SampleInfohashes(_target(args, b"target"), _parse_want(args))
-    for key in (b"target", b"info_hash"):  # as libtorrent: there are more BEPs than we know
+    for key in (b"target", b"info_hash"):  # methods of other BEPs count as find_node, as in libtorrent
         target = args.get(key)
         if isinstance(target, bytes) and len(target) == DHT_ID_BYTES:
             return FindNode(Target(target), _parse_want(args))

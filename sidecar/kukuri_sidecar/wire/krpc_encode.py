@@ -1,4 +1,4 @@
-"""KRPC messages -> datagrams: one bencoded dict each (BEP 5 "KRPC Protocol")."""
+"""Encoder for KRPC messages: one bencoded dict per datagram (BEP 5 "KRPC Protocol")."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _WANT_NAMES = ((Want.NODES, b"n4"), (Want.NODES6, b"n6"))
 
 
 def encode(message: Query | Response | Error) -> bytes:
-    """Return the datagram. A read-only flag is written in queries only: mainline ignores answers with one."""
+    """Return the datagram. Only queries get a read-only flag: mainline ignores answers that have one."""
     fields: _Fields = {b"t": message.tid}
     if message.version is not None:
         fields[b"v"] = message.version
@@ -77,7 +77,7 @@ def _args(args: Args) -> tuple[bytes, _Fields]:
                 b"token": token,
                 b"v": item.value,
             }
-            if item.salt:  # bittorrent-dht breaks on an empty one
+            if item.salt:  # bittorrent-dht fails on an empty one
                 put[b"salt"] = item.salt
             return b"put", put | ({} if cas is None else {b"cas": cas})
         case PutImmutable(value, token):

@@ -1,26 +1,27 @@
-"""What iroh nodes say on the local network: DNS messages as the Rust crate swarm-discovery writes them.
+"""Multicast DNS messages by which iroh nodes find each other, compatible with the Rust crate swarm-discovery.
 
     question    PTR _irohv1._udp.local
     answers     PTR _irohv1._udp.local -> <id>._irohv1._udp.local      (0.6.5 and later)
                 SRV <id>._irohv1._udp.local -> port, <id>-<port>.local    one per port
-                TXT <id>._irohv1._udp.local: relay=<url>, user-data=<text>, and ours t=<topic tags>
+                TXT <id>._irohv1._udp.local: relay=<url>, user-data=<text>, and our extension t=<topic tags>
     additional  A, AAAA <id>-<port>.local
-                TXT _irohv1._udp.local: ours, in a question: w=<salt and tags of whom we look for>
+                TXT _irohv1._udp.local: our extension of a question, w=<salt and tags of the wanted endpoints>
 
-``<id>`` is base32. A time to live of 0 is nothing but a habit of older releases; only an answer that holds
-no addresses and ends its PTR is a goodbye, which Rust nodes do not notice. Sources: swarm-discovery 0.6.6
-src/sender.rs, receiver.rs; iroh-mdns-address-lookup 0.6.1 src/lib.rs; iroh-wire.md 3.5.
+``<id>`` is base32. Older releases always send TTL 0, so TTL 0 alone does not withdraw a record. Only an
+answer with a PTR of TTL 0 and no addresses is a goodbye; Rust nodes ignore it. Sources:
+swarm-discovery 0.6.6 src/sender.rs, receiver.rs; iroh-mdns-address-lookup 0.6.1 src/lib.rs.
 
-Members of a topic recognise each other by its **tag**, 24 bits that differ from endpoint to endpoint:
+Members of a topic recognise each other by a **tag** of 24 bits, which differs for each endpoint:
 
     BLAKE3( "kukuri-sidecar/local/tag/1" 00 | topic id[32] | proof[32] | endpoint id[32] )[:3]
 
-``proof`` is as in ``rendezvous_key``. Who does not know the topic learns how many topics we are in, no more.
-A question shows in the same way whom it looks for, so that they answer however many others do:
+``proof`` is as in ``rendezvous_key``. The tags tell other nodes only how many topics an endpoint is in. A
+question names the endpoints that it looks for in the same way; they answer even when enough other nodes have
+done so:
 
     BLAKE3( "kukuri-sidecar/local/wanted/1" 00 | salt[3] | endpoint id[32] )[:3]
 
-Rust nodes read nothing beyond the question itself.
+Rust nodes ignore everything after the question itself.
 """
 
 from __future__ import annotations
@@ -52,18 +53,18 @@ from kukuri_sidecar.wire.dns_message import (
 )
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
-MAX_MESSAGE_BYTES = 1_472  # swarm-discovery's buffer: what Ethernet carries in one piece
-TTL_S = 120  # swarm-discovery's, and the usual one of mDNS
+MAX_MESSAGE_BYTES = 1_472  # swarm-discovery's buffer size: the UDP payload of one Ethernet frame
+TTL_S = 120  # as in swarm-discovery, and usual for mDNS
 TAG_BYTES = 3
 MAX_TAGS = 120  # two strings of a TXT record
-MAX_WANTED = 8  # in a question: as many as are dialled at a time
-MARK = b"\x07_irohv1"  # in every message for us: all others can be dropped unread
+MAX_WANTED = 8  # endpoints named in one question: we dial at most as many at a time
+MARK = b"\x07_irohv1"  # in every message about iroh nodes; others are dropped without parsing
 
 _SERVICE = "_irohv1._udp.local"
 _HOSTS = ".local"
 _TYPE_A, _TYPE_PTR, _TYPE_AAAA, _TYPE_SRV = 1, 12, 28, 33
 _FLAG_AUTHORITATIVE = 0x0400
-_UNICAST_WANTED = 0x8000  # a bit of a question's class, RFC 6762 section 5.4; the answer goes to all anyway
+_UNICAST_WANTED = 0x8000  # bit of a question's class (RFC 6762 section 5.4), ignored: we answer by multicast
 _IP_BYTES = {_TYPE_A: 4, _TYPE_AAAA: 16}
 _QUESTION_BYTES = 4
 _TAGS_KEY = b"t="
@@ -75,21 +76,21 @@ _WANTED_CONTEXT = b"kukuri-sidecar/local/wanted/1\x00"
 
 
 class LocalRecord(NamedTuple):
-    """What an endpoint says of itself to its network. Nobody signed it."""
+    """What an endpoint announces on the local network. It is not signed."""
 
     endpoint_id: EndpointId
     addresses: tuple[SocketAddr, ...]
     relay_urls: tuple[str, ...] = ()  # at most one
-    topic_tags: tuple[bytes, ...] | None = None  # None: a plain iroh node
+    topic_tags: tuple[bytes, ...] | None = None  # None for a plain iroh node
 
 
 class LocalMessage(NamedTuple):
-    """One message; a question has nothing else."""
+    """A parsed message. A question contains no records."""
 
     is_question: bool = False
     records: tuple[LocalRecord, ...] = ()
-    gone: tuple[EndpointId, ...] = ()  # who said goodbye
-    wanted: tuple[bytes, ...] = ()  # whom a question looks for: a salt and the tags that it makes
+    gone: tuple[EndpointId, ...] = ()  # endpoints that said goodbye
+    wanted: tuple[bytes, ...] = ()  # of a question: a salt, then the tags of the wanted endpoints
 
     def wants(self, endpoint_id: EndpointId) -> bool:
         """Say whether this question looks for ``endpoint_id``."""
@@ -97,15 +98,15 @@ class LocalMessage(NamedTuple):
 
 
 def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) -> bytes:
-    """Return by which 3 bytes ``endpoint_id`` shows those who know the topic that it is in it."""
+    """Return the 3-byte tag by which other members of the topic see that ``endpoint_id`` is in it."""
     proof = bytes(ID_BYTES) if secret is None else hashlib.sha512(secret).digest()[:ID_BYTES]
     return blake3(_TAG_CONTEXT + topic_id + proof + endpoint_id).digest(length=TAG_BYTES)
 
 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
-    """Ask everybody who and where they are, and those ``wanted``, at most ``MAX_WANTED``, in any case.
+    """Return a question to all iroh nodes. Those in ``wanted``, at most ``MAX_WANTED``, always answer.
 
-    ``salt``: 3 random bytes, so that nobody sees whether two questions look for the same.
+    ``salt`` is 3 random bytes, so that observers cannot see whether two questions want the same endpoint.
     """
     tags = [_wanted_tag(salt, endpoint_id) for endpoint_id in wanted][:MAX_WANTED]
     out, names = bytearray(HEADER.pack(0, 0, 1, 0, 0, bool(tags))), dict[str, int]()
@@ -118,12 +119,12 @@ def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_B
 
 
 def is_question(data: bytes) -> bool:
-    """Tell our own questions from our answers."""
+    """Say whether one of our own messages is a question."""
     return not data[2] & FLAG_RESPONSE >> 8
 
 
 def encode_record(record: LocalRecord) -> bytes:
-    """Return the answer that tells ``record``: of 16 addresses and 120 tags it has room for all."""
+    """Return the answer with ``record``. There is room for 16 addresses and 120 tags."""
     message = _Message()
     label = encode_base32(record.endpoint_id)
     owner = f"{label}.{_SERVICE}"
@@ -157,9 +158,9 @@ def encode_goodbye(endpoint_id: EndpointId) -> bytes:
 
 
 def decode(data: bytes) -> LocalMessage:
-    """Read a message as swarm-discovery does; empty when it says nothing of iroh nodes.
+    """Parse a message like swarm-discovery. The result is empty if there is nothing about iroh nodes in it.
 
-    Raises DecodeError and nothing else; costs less than a millisecond per KiB (trust.md M6).
+    Raises only DecodeError. Takes less than a millisecond per KiB, even for hostile input.
     """
     if len(data) > MAX_MESSAGE_BYTES:
         raise DecodeError("dns", MAX_MESSAGE_BYTES, f"more than {MAX_MESSAGE_BYTES} bytes")
@@ -221,7 +222,7 @@ class _Message:
 
 
 class _Answers:
-    """What the records of one message say together."""
+    """Combines the records of one message."""
 
     def __init__(self) -> None:
         self._services: dict[str, list[tuple[str, int]]] = {}  # target -> owners and ports
@@ -287,7 +288,7 @@ def _wanted_tag(salt: bytes, endpoint_id: EndpointId) -> bytes:
 
 
 def _read_wanted(reader: Reader) -> tuple[bytes, ...]:
-    """Return what stands behind a question of ours; others' may go on in any way."""
+    """Return the salt and tags after a question; nothing if another program wrote something else there."""
     with suppress(DecodeError):
         name, type_, _, _, size = reader.head()
         if (name, type_) == (_SERVICE, TYPE_TXT):

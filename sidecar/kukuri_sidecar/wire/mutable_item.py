@@ -1,7 +1,7 @@
-"""Items that the DHT stores (BEP 44): what is signed, what the target is.
+"""Items that the DHT stores (BEP 44): their signatures and targets.
 
-A value travels and is kept as the canonical bencoding of whatever it is (``Encoded``), because that is what
-signatures and hashes cover. Key, sequence number and salt make an item mutable; an immutable one is its
+Values stay in their canonical bencoding (``Encoded``), because signatures and hashes cover exactly those
+bytes. A mutable item also has a key, a sequence number and an optional salt; an immutable item is only a
 value.
 """
 
@@ -21,10 +21,10 @@ MAX_SEQ = (1 << 63) - 1
 
 
 class MutableItem(NamedTuple):
-    """A signed value. Nothing is proven before ``is_genuine``."""
+    """A signed value. It is unverified until ``is_genuine`` returns True."""
 
     public_key: EndpointId
-    """The Ed25519 key that owns the item; of an endpoint for pkarr, of a topic for rendezvous records."""
+    """The Ed25519 key that owns the item: an endpoint's for pkarr, a topic's for rendezvous records."""
     seq: int
     value: Encoded
     signature: bytes
@@ -32,42 +32,43 @@ class MutableItem(NamedTuple):
 
     @property
     def target(self) -> Target:
-        """Where the DHT keeps it."""
+        """The key under which the DHT stores the item."""
         return mutable_target(self.public_key, self.salt)
 
     def is_genuine(self) -> bool:
-        """Say whether the key's owner signed exactly this. Costs 55 us."""
+        """Say whether the signature is valid. Takes 55 us."""
         return verify(self.public_key, signable(self.seq, self.value, self.salt), self.signature)
 
     def is_newer_than(self, other: MutableItem) -> bool:
-        """Say which of two genuine items of one target counts: the higher seq, then the larger value bytes.
+        """Say whether this item replaces ``other``: the higher seq wins, then the larger value bytes.
 
-        The tie is broken as iroh does for packets of one microsecond (iroh-dns src/pkarr.rs
-        ``more_recent_than``), so that all readers settle on the same one.
+        Both items must be genuine and have the same target. iroh breaks ties in the same way (iroh-dns
+        src/pkarr.rs ``more_recent_than``), so all readers choose the same item.
         """
         return (self.seq, self.value) > (other.seq, other.value)
 
 
 def mutable_target(public_key: EndpointId, salt: bytes = b"") -> Target:
-    """Return SHA-1(key, salt), the place of a mutable item."""
+    """Return SHA-1(key, salt), the target of a mutable item."""
     return Target(hashlib.sha1(public_key + salt, usedforsecurity=False).digest())
 
 
 def immutable_target(value: Encoded) -> Target:
-    """Return SHA-1(value), the place of an immutable item."""
+    """Return SHA-1(value), the target of an immutable item."""
     return Target(hashlib.sha1(value, usedforsecurity=False).digest())
 
 
 def signable(seq: int, value: Encoded, salt: bytes = b"") -> bytes:
-    """Return the bytes that a mutable item's signature covers; an empty salt leaves no trace in them."""
+    """Return the bytes that a mutable item's signature covers. An empty salt is left out."""
     head = b"4:salt%d:%b" % (len(salt), salt) if salt else b""
     return b"%b3:seqi%de1:v%b" % (head, seq, value)
 
 
 def sign_item(secret: SecretKey, value: Encoded, seq: int, salt: bytes = b"") -> MutableItem:
-    """Return the signed item. LocalProtocolError for more than 1,000 value or 64 salt bytes, or a bad seq.
+    """Return the signed item.
 
-    Readers keep the item with the highest ``seq``: it must grow with every change of ``value``.
+    Readers keep the item with the highest ``seq``, so it must increase whenever ``value`` changes. Raises
+    LocalProtocolError for more than 1,000 value bytes, more than 64 salt bytes or an invalid seq.
     """
     if len(value) > MAX_VALUE_BYTES or len(salt) > MAX_SALT_BYTES or not 0 <= seq <= MAX_SEQ:
         raise LocalProtocolError(f"no BEP 44 item: {len(value)=} {len(salt)=} {seq=}")

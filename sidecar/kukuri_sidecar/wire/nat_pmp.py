@@ -1,4 +1,4 @@
-"""NAT-PMP: what routers speak that do not know PCP yet (RFC 6886 section 3)."""
+"""Codec for NAT-PMP (RFC 6886 section 3), the predecessor of PCP that many routers still use."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ _MAPPED = struct.Struct("!HHI")  # internal port, external port, lifetime
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The router will not; ``result`` says why (section 3.5)."""
+    """The router refused the request. ``result`` is the result code (section 3.5)."""
 
     result: int
 
 
 @dataclass(frozen=True, slots=True)
 class ExternalAddress:
-    """The router's address outside; None: it has none now."""
+    """The router's public address; None if it has none at the moment."""
 
     host: str | None
 
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """The router lets UDP in at ``external_port``."""
+    """The router forwards UDP from ``external_port`` to ``internal_port``."""
 
     internal_port: int
     external_port: int
@@ -44,7 +44,10 @@ Response = Refusal | ExternalAddress | Mapping
 
 
 def encode_request(port: int, lifetime_s: int, wanted_port: int) -> bytes:
-    """Ask for a way to ``port`` of ours. Both other numbers 0 take it away (section 3.4)."""
+    """Return a request to forward UDP to our ``port``.
+
+    With 0 for both other arguments it deletes the mapping (section 3.4).
+    """
     return _REQUEST.pack(VERSION, _MAP_UDP, 0, port, wanted_port, lifetime_s)
 
 

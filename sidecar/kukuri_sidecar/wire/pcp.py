@@ -1,4 +1,4 @@
-"""PCP's MAP: asks a router to let UDP in at one of its ports (RFC 6887 sections 7 and 11)."""
+"""Codec for PCP's MAP, which asks a router to forward one of its UDP ports (RFC 6887 sections 7 and 11)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 VERSION = 2
 NONCE_BYTES = 12
-MAX_BYTES = 1_100  # section 7
+MAX_BYTES = 1_100  # RFC 6887 section 7
 MAP = 1
 UDP = 17
 
@@ -23,19 +23,20 @@ _MAP = struct.Struct("!12sB3xHH16s")  # nonce, protocol, internal port, external
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """What the router answers; with a ``result`` other than 0 (section 7.4) the rest means nothing."""
+    """The router's answer. If ``result`` is not 0 (section 7.4), the other fields are meaningless."""
 
     result: int
     lifetime_s: int
     nonce: bytes
     internal_port: int
-    external: SocketAddr | None  # None: it has no address now
+    external: SocketAddr | None  # None if the router has no public address
 
 
 def encode_request(own_host: str, port: int, nonce: bytes, lifetime_s: int, wanted: SocketAddr) -> bytes:
-    """Ask for ``wanted`` to lead to ``port`` of ours; any host or port will do where it says 0.
+    """Return a request to forward UDP from ``wanted`` to our ``port``.
 
-    ``own_host`` is the IPv4 address that the request comes from. A lifetime of 0 takes the mapping away.
+    The router chooses the host or port that is 0 in ``wanted``. ``own_host`` is the IPv4 address from which
+    the request is sent. A lifetime of 0 deletes the mapping.
     """
     header = _REQUEST.pack(VERSION, MAP, 0, lifetime_s, _packed(own_host))
     return header + _MAP.pack(nonce, UDP, port, wanted.port, _packed(wanted.host))
@@ -59,5 +60,5 @@ def decode_response(data: bytes) -> Mapping:
 
 
 def _packed(host: str) -> bytes:
-    """Return an IPv4 address as PCP writes it (section 5)."""
+    """Return an IPv4 address as an IPv4-mapped IPv6 address, which PCP requires (section 5)."""
     return bytes(10) + b"\xff\xff" + ipaddress.IPv4Address(host).packed

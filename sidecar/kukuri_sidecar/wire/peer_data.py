@@ -1,8 +1,7 @@
-"""Peer data: what gossip peers tell each other about where they can be reached.
+"""Peer data: the addresses that gossip peers tell each other, opaque bytes inside the gossip messages.
 
-Opaque bytes inside the messages, in fact the postcard form of iroh-gossip's ``AddrInfo``
-(src/net.rs:903-934). Bytes behind it are ignored by upstream and carried on verbatim: a place for
-extensions (gossip-wire.md section 1).
+The encoding is iroh-gossip's ``AddrInfo`` in postcard (src/net.rs:903-934). iroh-gossip ignores bytes after
+it and forwards them unchanged, so extensions can stand there.
 """
 
 from __future__ import annotations
@@ -22,15 +21,16 @@ from kukuri_sidecar.wire.postcard import (
     read_varint,
 )
 
-# A Shuffle of 8 peers then stays below 4,096 bytes (gossip-wire.md U13).
+# A Shuffle with the data of 8 peers must stay below 4,096 bytes: an iroh-gossip node that tries to send a
+# larger one sends nothing more to its neighbors.
 MAX_OWN_ADDRESSES = 8
 MAX_OWN_BYTES = 256
 MAX_EXTENSION_BYTES = 32
-MAX_KEPT_ADDRESSES = 32  # of a peer's; ours: a host with many interfaces has 20
+MAX_KEPT_ADDRESSES = 32  # of a peer; our limit: a host with many interfaces has 20
 
 
 class PeerData(NamedTuple):
-    """Where a peer says it is. Nothing of it is proven."""
+    """The addresses that a peer claims to have. They are unverified."""
 
     relay_url: str | None = None
     addresses: tuple[SocketAddr, ...] = ()
@@ -40,8 +40,8 @@ class PeerData(NamedTuple):
 def encode_peer_data(relay_url: str | None, addrs: Iterable[SocketAddr], extension: bytes = b"") -> bytes:
     """Return our peer data: at most 8 addresses and 256 bytes.
 
-    When that is not enough, the first addresses in the order given win, and a relay URL goes before them. The
-    extension (at most 32 bytes, LocalProtocolError otherwise) always has its place.
+    If not everything fits, the extension has priority, then the relay URL, then the addresses in the order
+    given. Raises LocalProtocolError for an extension of more than 32 bytes.
     """
     if len(extension) > MAX_EXTENSION_BYTES:
         raise LocalProtocolError(f"extension of {len(extension)} bytes")
@@ -63,9 +63,9 @@ def encode_peer_data(relay_url: str | None, addrs: Iterable[SocketAddr], extensi
 
 
 def decode_peer_data(data: bytes) -> PeerData:
-    """Parse a peer's data; no bytes at all mean that it said nothing. Raises DecodeError("peer_data").
+    """Parse a peer's data; no bytes give an empty result. Raises DecodeError("peer_data").
 
-    Of more than 32 addresses the first 32 are kept; a relay URL that nobody could use becomes None.
+    Only the first 32 addresses are kept. An unusable relay URL becomes None.
     """
     if not data:
         return PeerData()
@@ -81,7 +81,7 @@ def _decode(data: bytes) -> PeerData:
         relay_url = None
     count, offset = read_varint(data, offset)
     addresses: dict[SocketAddr, None] = {}
-    for _ in range(count):  # every entry takes bytes, so a false count ends in an error soon
+    for _ in range(count):  # each entry takes bytes, so a wrong count soon ends in an error
         addr, offset = read_socket_addr(data, offset)
         if len(addresses) < MAX_KEPT_ADDRESSES:
             addresses[addr] = None

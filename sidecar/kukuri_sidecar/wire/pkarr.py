@@ -1,13 +1,13 @@
-"""pkarr: a DNS message signed by the key that it describes.
+"""pkarr packets: a DNS message signed by the key that it describes.
 
     32  Ed25519 public key
-    64  signature, of the BEP 44 item (no salt) whose seq is the timestamp and whose value is the DNS message
+    64  signature of the BEP 44 item (no salt) whose seq is the timestamp and whose value is the DNS message
      8  timestamp, big-endian microseconds since 1970
      n  DNS message, at most 1,000 bytes
 
-A relay's HTTP body is the same without the key. So a packet *is* a mutable item of the DHT.
-Sources: pkarr design/base.md, design/relays.md (says "less than 1000" but also "413 above 1072", so 1,000 is
-allowed); iroh 1.0.3 iroh-dns/src/pkarr.rs.
+So a packet can be stored in the DHT as a mutable item. The HTTP body of a pkarr relay is a packet without the
+key. Sources: the pkarr design documents; iroh 1.0.3 iroh-dns/src/pkarr.rs. The design of pkarr relays says
+"less than 1000" but also "413 above 1072", so 1,000 bytes are allowed.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
-MAX_DNS_BYTES = 996  # its bencoded form has the 1,000 bytes that the DHT takes
-MAX_READ_DNS_BYTES = 1_000  # what relays take
+MAX_DNS_BYTES = 996  # bencoded, these take the 1,000 bytes that the DHT accepts
+MAX_READ_DNS_BYTES = 1_000  # the limit of relays
 
 _TIMESTAMP_BYTES = 8
 _HEADER_BYTES = SIGNATURE_BYTES + _TIMESTAMP_BYTES
@@ -32,7 +32,7 @@ MAX_PAYLOAD_BYTES = _HEADER_BYTES + MAX_READ_DNS_BYTES  # of a relay's body
 
 
 class SignedPacket(NamedTuple):
-    """A packet whose signature was checked; its DNS part was not looked at yet."""
+    """A packet with a valid signature. Its DNS message is not parsed yet."""
 
     public_key: EndpointId
     signature: bytes
@@ -48,21 +48,24 @@ class SignedPacket(NamedTuple):
         return self.signature + self.timestamp_us.to_bytes(_TIMESTAMP_BYTES, "big") + self.dns
 
     def to_item(self) -> MutableItem:
-        """Return the packet as the DHT stores it. LocalProtocolError above ``MAX_DNS_BYTES``."""
+        """Return the packet as the DHT stores it. Raises LocalProtocolError above ``MAX_DNS_BYTES``."""
         value = _value(self.dns)
         if len(value) > MAX_VALUE_BYTES:
             raise LocalProtocolError(f"the DHT takes no DNS message of {len(self.dns)} bytes")
         return MutableItem(self.public_key, self.timestamp_us, value, self.signature)
 
     def is_newer_than(self, other: SignedPacket) -> bool:
-        """Say which packet of one key counts: the later one, then the larger DNS bytes, as iroh decides."""
+        """Say whether this packet replaces ``other``, which has the same key.
+
+        As in iroh, the later timestamp wins, then the larger DNS bytes.
+        """
         return (self.timestamp_us, self.dns) > (other.timestamp_us, other.dns)
 
 
 def sign_packet(secret: SecretKey, dns: bytes, timestamp_us: int) -> SignedPacket:
-    """Return the signed packet; no two packets of a key may share a timestamp.
+    """Return the signed packet. Every packet of a key needs a timestamp of its own.
 
-    LocalProtocolError above ``MAX_DNS_BYTES``, or for a timestamp that is no BEP 44 seq.
+    Raises LocalProtocolError above ``MAX_DNS_BYTES``, or for a timestamp that is not a valid BEP 44 seq.
     """
     item = sign_item(secret, _value(dns), timestamp_us)
     return SignedPacket(secret.endpoint_id, item.signature, timestamp_us, dns)
@@ -81,14 +84,14 @@ def decode_relay_payload(public_key: EndpointId, payload: bytes) -> SignedPacket
 
 
 def parse_key(text: str) -> EndpointId:
-    """Parse a key as URLs and names hold it, in z-base-32. Raises DecodeError."""
+    """Parse a public key in z-base-32, the form in URLs and DNS names. Raises DecodeError."""
     return EndpointId(decode_zbase32(text))
 
 
 def packet_from_item(item: MutableItem) -> SignedPacket:
-    """Return the packet that a genuine item (``item.is_genuine()`` was asked) holds.
+    """Return the packet that an item holds. Call ``item.is_genuine()`` first.
 
-    Raises DecodeError("pkarr") when the item is no packet: salted, or its value is no byte string.
+    Raises DecodeError("pkarr") if the item has a salt or its value is not a byte string.
     """
     if item.salt:
         raise DecodeError("pkarr", 0, "a pkarr item has no salt")

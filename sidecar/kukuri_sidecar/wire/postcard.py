@@ -1,8 +1,8 @@
-"""Combinators for postcard 1.x, the serde format of iroh tickets and of gossip.
+"""Readers and writers for postcard 1.x, the serde format of iroh's tickets and gossip messages.
 
-A reader takes ``(buffer, offset)`` and returns ``(value, next offset)``. It raises DecodeError("postcard"),
-which the codec around it renames, and nothing else. Integers wider than 8 bits are LEB128 varints; a longer
-form than needed is accepted, as Rust does. Source: postcard wire format; gossip-wire.md section 2.
+A reader takes ``(buffer, offset)`` and returns ``(value, next offset)``. It raises only
+DecodeError("postcard"), which the calling codec renames. Integers wider than 8 bits are LEB128 varints; as in
+Rust, a longer form than necessary is accepted. Source: the postcard wire format specification.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def read_varint(buffer: bytes, offset: int, bits: int = U64_BITS) -> tuple[int, 
 
 
 def read_u16(buffer: bytes, offset: int) -> tuple[int, int]:
-    """Read a u16: a port, a round, a time to live."""
+    """Read a u16: a port, a round, a TTL."""
     return read_varint(buffer, offset, U16_BITS)
 
 
@@ -81,7 +81,7 @@ def read_bool(buffer: bytes, offset: int) -> tuple[bool, int]:
 
 
 def encode_bytes(data: bytes) -> bytes:
-    """Return ``data`` behind its length; also the form of a UTF-8 string."""
+    """Return ``data`` after its length. UTF-8 strings have the same form."""
     return encode_varint(len(data)) + data
 
 
@@ -117,7 +117,10 @@ def read_option_bytes(buffer: bytes, offset: int) -> tuple[bytes | None, int]:
 
 
 def read_seq(buffer: bytes, offset: int, item: Reader[T], min_item_bytes: int) -> tuple[tuple[T, ...], int]:
-    """Read a counted sequence. A count that cannot fit at ``min_item_bytes`` >= 1 each is refused unread."""
+    """Read a sequence that starts with its count.
+
+    Each item takes at least ``min_item_bytes`` >= 1, so a count that cannot fit is refused at once.
+    """
     count, offset = read_varint(buffer, offset)
     if count * min_item_bytes > len(buffer) - offset:
         raise DecodeError("postcard", offset, f"{count} items do not fit in {len(buffer) - offset} bytes")

@@ -1,6 +1,6 @@
-"""Frames of iroh's relay protocol, version 2: one binary WebSocket message each, a type and a body.
+"""Frames of iroh's relay protocol, version 2: a type and a body in one binary WebSocket message.
 
-Source: iroh-wire.md section 4 (iroh-relay 1.4.1 src/protos/{common,handshake,relay}.rs).
+Source: iroh-relay 1.4.1 src/protos/{common,handshake,relay}.rs.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _CONTEXT: Final = "iroh-relay handshake v1 challenge signature"
 
 
 class FrameType(IntEnum):
-    """The first byte: a QUIC varint, of which all known ones take one byte."""
+    """The first byte of a frame: a QUIC varint, but all known types take one byte."""
 
     CHALLENGE = 0
     CLIENT_AUTH = 1
@@ -44,7 +44,7 @@ class FrameType(IntEnum):
 
 
 class Status(IntEnum):
-    """What the relay thinks of our connection."""
+    """State of a client's connection, as the relay reports it."""
 
     HEALTHY = 0
     SAME_ID_ELSEWHERE = 1
@@ -53,14 +53,14 @@ class Status(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Challenge:
-    """16 random bytes to sign."""
+    """16 random bytes that the client must sign."""
 
     challenge: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class ClientAuth:
-    """Who the client is, and its signature of the challenge (``is_answer_to``)."""
+    """The client's id and its signature of the challenge, for ``is_answer_to``."""
 
     endpoint_id: EndpointId
     signature: bytes
@@ -68,19 +68,19 @@ class ClientAuth:
 
 @dataclass(frozen=True, slots=True)
 class Confirmed:
-    """The relay serves us from now on."""
+    """The relay accepted the client."""
 
 
 @dataclass(frozen=True, slots=True)
 class Denied:
-    """It does not; ``reason`` is for people."""
+    """The relay refused the client. ``reason`` is for people."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Datagrams:
-    """Datagrams of one peer: for it on the way to the relay, from it on the way back."""
+    """Datagrams of one peer: sent to the relay they are for ``peer``, received they are from it."""
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
@@ -88,35 +88,35 @@ class Datagrams:
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """A peer that we talked with has left the relay."""
+    """A peer with which the client exchanged datagrams has left the relay."""
 
     peer: EndpointId
 
 
 @dataclass(frozen=True, slots=True)
-class Ping:
-    """Eight bytes that the other side returns."""
+class RelayPing:
+    """A ping. The pong must repeat its eight bytes."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Pong:
-    """The answer to a ``Ping``."""
+class RelayPong:
+    """The answer to a ``RelayPing``."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """A problem in words; empty when there is none any more."""
+    """A description of a problem; empty when it is solved."""
 
     problem: str
 
 
 @dataclass(frozen=True, slots=True)
 class Restarting:
-    """The relay restarts: come back after ``reconnect_in_ms``, and try for ``try_for_ms``."""
+    """The relay restarts. Reconnect after ``reconnect_in_ms`` and keep trying for ``try_for_ms``."""
 
     reconnect_in_ms: int
     try_for_ms: int
@@ -129,8 +129,8 @@ Frame = (
     | Denied
     | Datagrams
     | Gone
-    | Ping
-    | Pong
+    | RelayPing
+    | RelayPong
     | Health
     | Restarting
     | Status
@@ -138,18 +138,21 @@ Frame = (
 
 
 def answer(challenge: bytes, secret: SecretKey) -> bytes:
-    """Return the ClientAuth frame. What is signed is a hash: no relay gets a signature of its own choice."""
+    """Return the ClientAuth frame.
+
+    It signs a hash of the challenge, so a relay cannot obtain a signature of bytes that it chose.
+    """
     signature = secret.sign(_signed(challenge))
     return bytes((FrameType.CLIENT_AUTH,)) + secret.endpoint_id + encode_bytes(signature)
 
 
 def is_answer_to(auth: ClientAuth, challenge: bytes) -> bool:
-    """Say whether the client proved that it is who it says."""
+    """Say whether the client's signature of ``challenge`` is valid."""
     return verify(auth.endpoint_id, _signed(challenge), auth.signature)
 
 
 def encode_challenge(challenge: bytes) -> bytes:
-    """Return the first frame of a relay."""
+    """Return the first frame that a relay sends."""
     return bytes((FrameType.CHALLENGE,)) + challenge
 
 
@@ -159,17 +162,17 @@ def encode_denied(reason: str) -> bytes:
 
 
 def encode_datagram(peer: EndpointId, datagram: bytes) -> bytes:
-    """Return the frame that brings one datagram to ``peer``; no ECN."""
+    """Return a frame that sends one datagram to ``peer``, without ECN."""
     return b"\x04%b\x00%b" % (peer, datagram)
 
 
 def forwarded(frame: bytes, sender: EndpointId) -> bytes:
-    """Turn a checked TO_RELAY frame into what its receiver gets; the datagrams are not looked at."""
+    """Turn a valid TO_RELAY frame into the TO_CLIENT frame for its receiver. Datagrams are not parsed."""
     return b"%c%b%b" % (frame[0] + 2, sender, frame[1 + ID_BYTES :])
 
 
 def encode_gone(peer: EndpointId) -> bytes:
-    """Tell a client that ``peer`` has left."""
+    """Return the frame that tells a client that ``peer`` has left."""
     return bytes((FrameType.GONE,)) + peer
 
 
@@ -184,7 +187,7 @@ def encode_pong(data: bytes) -> bytes:
 
 
 def encode_status(status: Status) -> bytes:
-    """Return what a relay thinks of a connection."""
+    """Return a frame with the state of a connection."""
     return bytes((FrameType.STATUS, status))
 
 
@@ -209,9 +212,9 @@ def decode(frame: bytes) -> Frame:
             data = body[ID_BYTES + 3 :]
             return Datagrams(peer, tuple(data[at : at + size] for at in range(0, len(data), size)))
         case FrameType.PING:
-            return Ping(_exactly(body, PING_BYTES))
+            return RelayPing(_exactly(body, PING_BYTES))
         case FrameType.PONG:
-            return Pong(_exactly(body, PING_BYTES))
+            return RelayPong(_exactly(body, PING_BYTES))
         case FrameType.GONE:
             return Gone(EndpointId(_exactly(body, ID_BYTES)))
         case FrameType.CHALLENGE:

@@ -2,8 +2,9 @@
 
     SHA-1( "kukuri-sidecar/rendezvous/announce/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
 
-``proof`` is SHA-512(secret)[:32] when the topic has a secret, else 32 zero bytes. An epoch lasts six hours:
-an observer of the DHT who does not know the topic can neither name it nor follow it. Our own format.
+``proof`` is SHA-512(secret)[:32] when the topic has a secret, else 32 zero bytes. The infohash changes every
+epoch of six hours, so an observer of the DHT who does not know the topic can neither identify nor track it.
+The format is our own.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import hashlib
 
 from kukuri_sidecar.wire.ids import Target, TopicId
 
-EPOCH_S = 6 * 3600  # long enough for a store's 30 minutes, short enough to lose a follower
+EPOCH_S = 6 * 3600  # longer than the 30 minutes for which nodes store peers, short enough against tracking
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 

@@ -1,8 +1,8 @@
-"""What a user pastes to name a peer: endpoint ids, ``<id>@host:port``, iroh tickets.
+"""Parser for the texts by which users name a peer: endpoint ids, ``<id>@host:port`` and iroh tickets.
 
-Every DecodeError here names the part that is wrong: ``endpoint_id``, ``address`` or ``ticket`` (the
-``segment`` of ``invalid_peer``). Ids are checked for form only; ``keys.is_valid_endpoint_id`` says whether
-one is a public key.
+Each DecodeError names the invalid part: ``endpoint_id``, ``address`` or ``ticket`` (the ``segment`` of the
+RPC error ``invalid_peer``). Only the syntax of an id is checked; ``keys.is_valid_endpoint_id`` tells whether
+it is a public key.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kukuri_sidecar.wire.postcard import (
 )
 
 TICKET_PREFIX = "endpoint"
-MAX_TICKET_CHARS = 4_096  # ours: 300 addresses; an iroh node with two relays and 20 addresses takes 800
+MAX_TICKET_CHARS = 4_096  # our limit, 300 addresses; an iroh node with two relays and 20 addresses takes 800
 
 _VARIANT_1 = b"\x00"  # the only one, iroh-tickets 1.0.0 src/endpoint.rs
 _RELAY, _IP, _CUSTOM = range(3)  # iroh-base TransportAddr, in its sort order
@@ -33,7 +33,7 @@ _HEX_CHARS = 2 * ID_BYTES
 def parse_endpoint_id(text: str) -> EndpointId:
     """Parse 64 lower-case hex digits or 52 base32 characters of any case; else DecodeError("endpoint_id").
 
-    Exactly what iroh takes: 64 characters are hex, upper-case hex is refused, anything else is base32.
+    iroh has the same rules: 64 characters are hex, upper-case hex is refused, anything else is base32.
     """
     if len(text) == _HEX_CHARS:
         return EndpointId.from_hex(text)
@@ -48,8 +48,7 @@ def parse_endpoint_id(text: str) -> EndpointId:
 def parse_peer(text: str) -> PeerHint:
     """Parse ``<id>``, ``<id>@host:port`` (IPv6 in brackets, names allowed) or an iroh ticket.
 
-    DecodeError("endpoint_id" | "address" | "ticket"). Addresses of a ticket that nobody can dial (port 0) are
-    left out.
+    Raises DecodeError("endpoint_id" | "address" | "ticket"). Addresses with port 0 in a ticket are left out.
     """
     if text.startswith(TICKET_PREFIX) and len(text) != len(encode_base32(bytes(ID_BYTES))):
         addr = decode_ticket(text)
@@ -61,10 +60,9 @@ def parse_peer(text: str) -> PeerHint:
 
 
 def encode_ticket(addr: EndpointAddr) -> str:
-    """Return the iroh ticket of ``addr``; addresses are sorted and made unique, as iroh's set does.
+    """Return the iroh ticket of ``addr``. Its addresses are sorted and deduplicated, as in iroh.
 
-    Relay URLs must pass ``is_relay_url``, and the ticket must stay within 4,096 characters:
-    LocalProtocolError.
+    Raises LocalProtocolError if a relay URL fails ``is_relay_url`` or the ticket exceeds 4,096 characters.
     """
     relays = sorted(set(addr.relay_urls))
     if not all(map(is_relay_url, relays)):
@@ -82,9 +80,9 @@ def encode_ticket(addr: EndpointAddr) -> str:
 def decode_ticket(text: str) -> EndpointAddr:
     """Parse an iroh ticket: ``endpoint``, then base32 of any case. Raises DecodeError("ticket").
 
-    As iroh: bytes behind the address list are ignored, order does not matter, duplicates collapse. Relay URLs
-    that nobody could use are left out. A custom address ends the list: they sort last, and their form changed
-    between iroh 1.0.3 and 1.2 (iroh #4465), so what follows one cannot be read safely.
+    As in iroh, bytes after the address list are ignored, and addresses may be unsorted or repeated. Unusable
+    relay URLs are left out. A custom address ends the list: custom addresses sort last, and their encoding
+    changed between iroh 1.0.3 and 1.2 (iroh #4465), so what follows one cannot be read safely.
     """
     if len(text) > MAX_TICKET_CHARS:
         raise DecodeError("ticket", MAX_TICKET_CHARS, f"more than {MAX_TICKET_CHARS} characters")
@@ -102,7 +100,7 @@ def _decode_addr(raw: bytes) -> EndpointAddr:
     count, offset = read_varint(raw, offset)
     direct: dict[SocketAddr, None] = {}
     relay_urls: dict[str, None] = {}
-    for _ in range(count):  # every entry takes bytes, so a false count ends in an error soon
+    for _ in range(count):  # each entry takes bytes, so a wrong count soon ends in an error
         kind, offset = read_tag(raw, offset, 3)
         if kind == _IP:
             addr, offset = read_socket_addr(raw, offset)

@@ -1,9 +1,10 @@
-"""What members of a topic leave in the DHT, compatible with the Rust crate distributed-topic-tracker 0.3.
+"""DHT records by which topic members find each other, as in the Rust crate distributed-topic-tracker 0.3.
 
-A slot is one Unix minute of one topic: a BEP 44 item whose signing key everybody in the topic derives, with
-the highest seq there is. No record replaces another by rule; which one a DHT node keeps is its choice.
+A slot is one Unix minute of one topic: a BEP 44 item whose signing key every member derives from the topic.
+All records of a slot have the highest possible seq, so none is newer than another, and each DHT node decides
+which one it keeps.
 
-    item value   length u32 LE | sealed record | sealed one-time seed[88]   (both as ``hpke`` says)
+    item value   length u32 LE | sealed record | sealed one-time seed[88]   (both sealed as in ``hpke``)
     record       topic[32] | minute u64 LE | publisher[32] | content | Ed25519 of all before[64]
     content      5 active peers[32 each] | 5 hashes of messages[32 each]; unused places are zero
 
@@ -40,19 +41,19 @@ _NOBODY = bytes(ID_BYTES)
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """The keys of one minute."""
+    """The keys of one slot."""
 
     topic_id: TopicId
     minute: int
     owner: SecretKey
-    """Signs the DHT item; shared by all who know the topic."""
+    """Signs the DHT item. Everybody who knows the topic can derive it."""
     salt: bytes
     seed: bytes = field(repr=False)
-    """Of the Ed25519 key that records are encrypted for; whoever knows the topic's secret has it."""
+    """Seed of the Ed25519 key that records are encrypted for; derived from the topic's secret."""
 
 
 class TrackerRecord(NamedTuple):
-    """A record whose publisher provably wrote it; the peers are what it says."""
+    """A record with a valid signature by its publisher. The peers and hashes in it are unverified."""
 
     publisher: EndpointId
     active_peers: tuple[EndpointId, ...] = ()
@@ -60,7 +61,10 @@ class TrackerRecord(NamedTuple):
 
 
 def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
-    """Derive a minute's keys (Unix seconds // 60); no secret is the empty one. Little and big endian, sic."""
+    """Derive the keys of a slot. ``minute`` is Unix seconds // 60; no secret counts as an empty one.
+
+    The minute is little-endian in some keys and big-endian in others, as in the crate.
+    """
     little = minute.to_bytes(8, "little")
     proof = _sha512(secret or b"")
     return Slot(
@@ -75,7 +79,7 @@ def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
 def sign_record(
     slot: Slot, publisher: SecretKey, peers: Sequence[EndpointId], hashes: Sequence[bytes]
 ) -> bytes:
-    """Return the signed record; of ``peers`` and ``hashes`` the first five each."""
+    """Return the signed record, with the first five of ``peers`` and of ``hashes``."""
     signed = _HEAD.pack(slot.topic_id, slot.minute, publisher.endpoint_id) + b"".join(
         b"".join(ids[:count]).ljust(ID_BYTES * count, b"\x00")
         for ids, count in ((peers, MAX_RECORD_PEERS), (hashes, MAX_MESSAGE_HASHES))
@@ -84,10 +88,10 @@ def sign_record(
 
 
 def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
-    """Check a decrypted record; DecodeError("tracker_record") unless it is of this slot and well signed.
+    """Parse a decrypted record. Raises DecodeError("tracker_record") for a wrong slot or signature.
 
-    Content that is no peers and hashes (the crate lets applications put their own) counts as empty; ids
-    that cannot prove themselves are left out.
+    Applications of the crate may store other content. Content too short for peers and hashes counts as empty.
+    Peers with an invalid id are left out.
     """
     if len(data) < _HEAD.size + SIGNATURE_BYTES:
         raise _bad(len(data), "too short")
@@ -117,7 +121,7 @@ def seal_record(slot: Slot, record: bytes, randomness: bytes) -> bytes:
 
 
 def open_record(slot: Slot, sealed: bytes) -> bytes:
-    """Decrypt what ``seal_record`` made; DecodeError("tracker_record") when it was not made for this slot."""
+    """Decrypt the result of ``seal_record``. Raises DecodeError("tracker_record") for another slot's."""
     if len(sealed) > MAX_VALUE_BYTES:
         raise _bad(MAX_VALUE_BYTES, "longer than a DHT item")
     if len(sealed) < _LENGTH.size + _KEY_BYTES:
@@ -138,7 +142,7 @@ def record_item(slot: Slot, sealed: bytes) -> MutableItem:
 
 
 def record_in(slot: Slot, item: MutableItem) -> TrackerRecord:
-    """Read an item of the slot, encrypted and signed by whoever; DecodeError for all that is no record."""
+    """Decrypt, verify and parse the record in a slot's item. Raises DecodeError if there is none."""
     try:
         sealed = bencode.decode(item.value)
     except DecodeError as error:

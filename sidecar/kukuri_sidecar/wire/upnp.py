@@ -1,7 +1,7 @@
-"""What UPnP routers want to read and write: SSDP (UDA 1.1 section 1.3), a description, SOAP (section 3).
+"""Codec for UPnP routers: SSDP search (UDA 1.1 section 1.3), device description, SOAP calls (section 3).
 
-Their XML is small and often sloppy, so it is scanned for the few elements that count: one pass, no document
-types, no entities but the five that every XML has.
+Routers often send malformed XML, so it is scanned for the few elements that matter instead of being parsed:
+one pass, no document types, no entities except the five predefined ones.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from kukuri_sidecar.errors import DecodeError
 
 GROUP = ("239.255.255.250", 1900)
 GATEWAYS = tuple(f"urn:schemas-upnp-org:device:InternetGatewayDevice:{version}" for version in (1, 2))
-MAX_ANSWER_BYTES = 2_048  # ours: of a search; real ones have 300 to 500
-MAX_DOCUMENT_BYTES = 65_536  # ours: real descriptions have 3 to 20 KB
-MAX_SERVICES = 4  # ours: of one router; real ones have one or two
+MAX_ANSWER_BYTES = 2_048  # our limit for an answer to a search; real ones have 300 to 500
+MAX_DOCUMENT_BYTES = 65_536  # our limit; real descriptions have 3 to 20 KB
+MAX_SERVICES = 4  # our limit for one router; real ones have one or two
 
 _CONNECTION = re.compile(r"urn:schemas-upnp-org:service:WAN(IP|PPP)Connection:[12]")
 _TAG = re.compile(r"<([^<>]*)>([^<]*)")
@@ -28,14 +28,14 @@ _ENTITIES = {"amp": "&", "lt": "<", "gt": ">", "quot": '"', "apos": "'"}
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """Something of a router that can be told to let UDP in."""
+    """A service of a router that can map UDP ports."""
 
     type: str
     url: str
 
 
 def encode_search(target: str) -> bytes:
-    """Ask everybody on the link who is a ``target``; they answer within a second."""
+    """Return a multicast search for devices of type ``target``, which answer within a second."""
     lines = (
         "M-SEARCH * HTTP/1.1",
         f"HOST: {GROUP[0]}:{GROUP[1]}",
@@ -47,7 +47,7 @@ def encode_search(target: str) -> bytes:
 
 
 def decode_search_answer(data: bytes, sender: str) -> str:
-    """Return the URL of the sender's description. Raises DecodeError("ssdp"), also when it is another's."""
+    """Return the URL of the device's description. Raises DecodeError("ssdp") if it is not at ``sender``."""
     if len(data) > MAX_ANSWER_BYTES:
         raise DecodeError("ssdp", MAX_ANSWER_BYTES, "size")
     first, *lines = data.decode("latin-1").split("\r\n")
@@ -61,7 +61,10 @@ def decode_search_answer(data: bytes, sender: str) -> str:
 
 
 def decode_description(data: bytes, location: str) -> tuple[Service, ...]:
-    """Return what can map ports, at the host that the description came from. Raises DecodeError("upnp")."""
+    """Return the services that can map ports. Raises DecodeError("upnp").
+
+    Services on another host than the description itself are left out.
+    """
     host = urlsplit(location).hostname or ""
     base, found = location, []
     type_ = url = ""
@@ -85,7 +88,7 @@ def decode_description(data: bytes, location: str) -> tuple[Service, ...]:
 
 
 def encode_call(service_type: str, action: str, arguments: Mapping[str, str]) -> bytes:
-    """Return the body of a call; the arguments must need no escaping."""
+    """Return the body of a SOAP call. The arguments are not escaped."""
     inner = "".join(f"<{name}>{value}</{name}>" for name, value in arguments.items())
     return (
         '<?xml version="1.0"?>\r\n'
@@ -96,7 +99,7 @@ def encode_call(service_type: str, action: str, arguments: Mapping[str, str]) ->
 
 
 def decode_host(data: bytes) -> str | None:
-    """Return the router's own address in an answer to GetExternalIPAddress; None when it has none now."""
+    """Return the router's public address from an answer to GetExternalIPAddress; None if it has none."""
     try:
         host = ipaddress.IPv4Address(_value(data, "NewExternalIPAddress"))
     except (DecodeError, ValueError):
@@ -105,7 +108,7 @@ def decode_host(data: bytes) -> str | None:
 
 
 def decode_fault(data: bytes) -> str:
-    """Return the code of a refusal, "" when it says none. Raises DecodeError("upnp")."""
+    """Return the error code of a refused call, "" if there is none. Raises DecodeError("upnp")."""
     return _value(data, "errorCode")
 
 
@@ -114,7 +117,10 @@ def _value(data: bytes, wanted: str) -> str:
 
 
 def _elements(data: bytes) -> Iterator[tuple[str, str]]:
-    """Yield each tag's name without its prefix, ends with a slash, and the text behind it."""
+    """Yield the name of each tag, without its namespace prefix, and the text after the tag.
+
+    The names of end tags start with a slash.
+    """
     if len(data) > MAX_DOCUMENT_BYTES:
         raise DecodeError("upnp", MAX_DOCUMENT_BYTES, "size")
     for tag, text in _TAG.findall(data.decode("utf-8", "replace")):
@@ -125,7 +131,7 @@ def _elements(data: bytes) -> Iterator[tuple[str, str]]:
 
 
 def _is_at(url: str, host: str) -> bool:
-    """Say whether an HTTP URL leads to this very host: nobody may send us to others."""
+    """Say whether an HTTP URL is on ``host``, so that a device cannot direct our requests elsewhere."""
     try:
         parts = urlsplit(url)
         is_plain = url.isascii() and url.isprintable() and " " not in url

@@ -48,7 +48,7 @@ def _refusal(layer: Layer, origin: str = "host") -> InvalidConfig:
     return caught.value
 
 
-# --- layers --------------------------------------------------------------------------------------------
+# --- layers -------------------------------------------------------------------------------------------------
 
 
 def test_no_layers_give_the_defaults() -> None:
@@ -56,7 +56,7 @@ def test_no_layers_give_the_defaults() -> None:
 
 
 def test_the_defaults_are_the_contracts() -> None:
-    """The table of the RPC contract, section 6, as far as it is built."""
+    """The documented defaults, for every field that exists."""
     config = Config()
     assert (config.bootstrap_peers, config.max_peers) == ([], 50)
     assert (config.net.bind_v4, config.net.bind_v6, config.net.advertise) == ("0.0.0.0:0", "[::]:0", [])
@@ -110,7 +110,7 @@ def test_a_layer_is_copied() -> None:
     assert config.bootstrap_peers == [PEER]
 
 
-# --- any layer gives a Config or InvalidConfig naming a field ------------------------------------------
+# --- every layer gives a Config, or an InvalidConfig that names a field -------------------------------------
 
 json_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8),
@@ -120,7 +120,7 @@ json_values = st.recursive(
 
 
 def _good_values(annotation: Any) -> st.SearchStrategy[Any]:
-    """Draw from a field's range and from its edges."""
+    """Draw values from a field's range, including its limits."""
     if annotation is FIELDS["bootstrap_peers"]:
         return st.lists(st.just(PEER) | st.text(max_size=3), max_size=2)
     base, meta = get_args(annotation)[:2] if get_origin(annotation) is Annotated else (annotation, None)
@@ -147,7 +147,7 @@ def layers(draw: st.DrawFn) -> dict[str, Any]:
 
 
 def _told(given_layers: dict[str, Layer]) -> Effective | None:
-    """Resolve; a refusal must name a field of ours or an unknown key, be short and fit into JSON."""
+    """Resolve; an error must name a known field or an unknown key, be short and be valid JSON."""
     try:
         return resolve(given_layers)
     except InvalidConfig as exc:
@@ -198,18 +198,18 @@ def test_depth_costs_nothing(levels: int) -> None:
     known, unknown = drop_unknown(layer)
     assert unknown == ("net.deep",)
     assert _refusal(known).details["field"] == "max_peers"
-    while isinstance(value, dict):  # Python itself would recurse when it frees the whole
+    while isinstance(value, dict):  # take it apart: Python would recurse to free it at once
         value = value.pop("a")
 
 
-# --- unknown keys: an error from a host, a warning in a file -------------------------------------------
+# --- unknown keys: an error from a host, a warning in a file ------------------------------------------------
 
 UNKNOWN: list[tuple[dict[str, Any], str]] = [
     ({"x": 1}, "x"),
     ({"x": {}}, "x"),
     ({"x": {"y": {}}}, "x"),
     ({"net": {"x": []}}, "net.x"),
-    ({"net.bind_v4": "127.0.0.1:0"}, "net.bind_v4"),  # a dot in a key is no path
+    ({"net.bind_v4": "127.0.0.1:0"}, "net.bind_v4"),  # a dot in a key does not form a path
     ({"net": {"bind_v4": "127.0.0.1:0", "": 1}}, "net."),
     ({"Max_Peers": 5}, "Max_Peers"),
     ({"k" * 100_000: 1}, "k" * MAX_SHOWN_CHARS),
@@ -262,7 +262,7 @@ def test_any_bytes_of_a_file_give_a_configuration_or_name_the_problem(data: byte
         _told({"user": layer})
 
 
-# --- what is refused, and how ------------------------------------------------------------------------
+# --- refused values and their errors ------------------------------------------------------------------------
 
 REFUSED: list[tuple[str, object, int | None, str]] = [
     ("max_peers", "5", None, "max_peers: a whole number from 1 to 200 expected (host)"),
@@ -351,7 +351,7 @@ def test_a_bind_address_may_leave_the_port_to_the_system(text: str) -> None:
     assert str(parse_bind(text, "net.bind_v4")) == text
 
 
-# --- the environment -----------------------------------------------------------------------------------
+# --- the environment ----------------------------------------------------------------------------------------
 
 
 def test_variables_become_a_layer() -> None:
@@ -425,7 +425,7 @@ def test_any_environment_gives_a_configuration_or_names_a_field(environ: dict[st
     layer, unknown = from_environment(environ)
     ours = {_variable(field) for field in FIELDS} | {ENV_PREFIX + "BIN"}
     assert len(unknown) == sum(name not in ours for name in environ)
-    msgspec.json.encode(unknown)  # they become warnings of initialize
+    msgspec.json.encode(unknown)  # they become warnings of `initialize`
     effective = _told({"env": layer})
     if effective is not None:
         assert set(effective.locked) == {field for field in FIELDS if _variable(field) in environ}
@@ -433,14 +433,14 @@ def test_any_environment_gives_a_configuration_or_names_a_field(environ: dict[st
 
 @given(layers())
 def test_what_the_environment_can_say_arrives(layer: Layer) -> None:
-    """Every value a configuration can hold can be written into a variable and comes back."""
+    """Every value of a configuration survives the conversion to environment variables and back."""
     effective = _told({"host": layer})
     if effective is None:
         return
     environ = {}
     for field in effective.origins:
         value = _get(effective.config, field)
-        # Numbers, true, false and null as in JSON; texts bare, lists with commas.
+        # Numbers, true, false and null are written as in JSON; strings without quotes, lists with commas.
         text = ",".join(value) if isinstance(value, list) else json.dumps(value)
         environ[_variable(field)] = value if isinstance(value, str) else text
     again, unknown = from_environment(environ)

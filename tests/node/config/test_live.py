@@ -1,4 +1,4 @@
-"""Every field of the configuration changes a running node, and changes back."""
+"""Every configuration field can be changed, and changed back, on a running node."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ import pytest
 from kukuri_sidecar.errors import InvalidConfig, StorageError
 from kukuri_sidecar.node.config.layers import _leaves
 from kukuri_sidecar.node.config.settings import CONFIG_FILE
+from kukuri_sidecar.node.discovery.discovery import Recipe, Source
 from kukuri_sidecar.node.discovery.publisher import Publishing
-from kukuri_sidecar.node.discovery.service import Recipe, Source
 from kukuri_sidecar.node.discovery.sources import wanted_sources
 from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.opening import NodeOptions
+from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.service import JoinRequest
+from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
@@ -33,7 +33,7 @@ LOOPBACK: dict[str, Any] = {
     "dht": {"bootstrap_nodes": []},
     "dns": {"servers": ["127.0.0.1:9"]},
     "pkarr": {"relays": ["http://127.0.0.1:9"]},
-    "enable_local": False,  # multicast is no loopback
+    "enable_local": False,  # multicast would leave the loopback interface
 }
 PEER = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"
 TOPIC = TopicId(b"t" * 32)
@@ -42,7 +42,7 @@ NOTHING = Publishing("auto", 0)
 
 
 class Proof(NamedTuple):
-    """``look`` returns ``shows`` once ``value`` is in force, and something else before and after."""
+    """``look`` returns ``shows`` only while ``value`` is in effect."""
 
     value: object
     look: Callable[[Node], object]
@@ -50,22 +50,22 @@ class Proof(NamedTuple):
 
 
 def limits(node: Node) -> QuicLimits:
-    """What connections go by."""
+    """Return the limits that new connections get."""
     return node._endpoint._core._table.limits
 
 
 def caps(node: Node) -> tuple[int, int]:
-    """Up and down."""
+    """Return the bandwidth caps, up and down."""
     return node.topics.swarm._bandwidth._caps
 
 
 def sources(node: Node) -> list[str]:
-    """Who is asked for endpoints."""
+    """Return the sources that are searched for endpoints."""
     return [running.provider.name for running in node.discovery._running]
 
 
 def told(sink: str, what: str) -> Callable[[Node], object]:
-    """``policy`` or ``interval_s`` of a sink."""
+    """Look at ``policy`` or ``interval_s`` of a sink."""
     return lambda node: next(
         getattr(publisher._publishing, what)
         for publisher in node.discovery._publishers
@@ -74,7 +74,7 @@ def told(sink: str, what: str) -> Callable[[Node], object]:
 
 
 def made(source: str, what: str) -> Callable[[Node], object]:
-    """An attribute of the provider that runs; a provider of other settings is another one."""
+    """Look at an attribute of the running provider; changed settings create a new provider."""
     return lambda node: next(
         getattr(running.provider, what)
         for running in node.discovery._running
@@ -83,22 +83,22 @@ def made(source: str, what: str) -> Callable[[Node], object]:
 
 
 def recipe(node: Node, source: str) -> Recipe:
-    """What the provider that runs was made of."""
+    """Return the settings from which the running provider was created."""
     return next(running.source.make for running in node.discovery._running if running.provider.name == source)
 
 
 def relays(what: str) -> Callable[[Node], object]:
-    """An attribute of each pkarr relay."""
+    """Look at an attribute of each pkarr relay."""
     find = cast("Callable[[Node], list[object]]", made("pkarr", "_relays"))
     return lambda node: [getattr(relay, what) for relay in find(node)]
 
 
 def local(node: Node) -> Source:
-    """The source of the local network, if it were switched on."""
+    """Return the source of the local network as it would be if enabled."""
     config = msgspec.structs.replace(node.config, enable_local=True)
     return next(
         source
-        for source in wanted_sources(config, node._surroundings)
+        for source in wanted_sources(config, node._source_context)
         if source.make.func.__name__ == "LocalNetwork"
     )
 
@@ -199,13 +199,13 @@ FIELDS = _leaves()
 
 @pytest.fixture
 def anyio_backend() -> str:
-    """Real sockets."""
+    """asyncio, because the node uses real sockets."""
     return "asyncio"
 
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
-    """A running node whose lowest layer keeps it on this machine."""
+    """A running node whose lowest configuration layer restricts it to this machine."""
     options = NodeOptions(data_dir=tmp_path, bundle=json.dumps(LOOPBACK).encode())
     node = await Node.open(options, lambda _: None)
     async with anyio.create_task_group() as tasks:
@@ -216,7 +216,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
 
 
 def test_every_field_is_proven() -> None:
-    """A new field? Say above which service shows that it has arrived."""
+    """For a new field, add a proof above: which service shows that the value has taken effect."""
     assert [field for field in FIELDS if field not in PROOFS and field not in ELSEWHERE] == []
 
 
@@ -229,13 +229,13 @@ async def test_every_field_takes_effect_and_can_be_taken_back(node: Node) -> Non
     before = node.config
     for field, proof in PROOFS.items():
         if field not in FIELDS:
-            continue  # it comes with its source
+            continue  # the field exists only together with its source
         assert proof.look(node) != proof.shows, field
         with anyio.fail_after(DEADLINE_S):
             assert (await node.configure(patch(field, proof.value))).changed == (field,)
             assert proof.look(node) == proof.shows, field
             assert (await node.configure(patch(field, None))).changed == (field,), field
-        if field != "bootstrap_peers":  # whom we know we do not forget
+        if field != "bootstrap_peers":  # known peers are not forgotten
             assert proof.look(node) != proof.shows, field
         assert node.config == before
 

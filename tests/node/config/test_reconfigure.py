@@ -1,4 +1,4 @@
-"""Another configuration while topics live, on the virtual clock."""
+"""Configuration changes while topics are joined, on the virtual clock."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.node.events import PeerState
-from kukuri_sidecar.node.topics.intake import SLACK
+from kukuri_sidecar.node.topics.receive_rate_limit import SLACK
 from sim.nodes import Node, World, simulated_world, until
 
 pytestmark = pytest.mark.anyio

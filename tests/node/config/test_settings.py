@@ -1,4 +1,4 @@
-"""The layers of a running node: what a patch changes, what it cannot, what the profile keeps."""
+"""Configuration layers of a running node: what a patch changes, what it cannot, what the profile stores."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.settings import CONFIG_FILE, Settings
 from kukuri_sidecar.node.storage.profile import Profile
 
-Json = dict[str, Any]  # what JSON holds
+Json = dict[str, Any]  # any JSON object
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def test_off_switches_a_family_off_where_null_cannot() -> None:
     ],
 )
 def test_one_bad_entry_rejects_everything(patch: Json, field: str) -> None:
-    """L16."""
+    """One invalid value rejects the whole patch, and nothing changes."""
     ours = settings(host={"max_peers": 20})
     before = ours.effective, ours._layers
     with pytest.raises(InvalidConfig) as caught:
@@ -95,7 +95,7 @@ def test_a_proposal_alone_changes_nothing() -> None:
 
 
 def test_what_the_environment_fixes_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    """K14; it locks a member of a group, not the group."""
+    """A variable locks one field of a group, not the whole group."""
     monkeypatch.setenv("KUKURI_SIDECAR_DHT__MODE", "client")
     ours = settings(host={"dht": {"mode": "server"}})
     assert (ours.config.dht.mode, ours.effective.locked) == ("client", ("dht.mode",))
@@ -110,7 +110,7 @@ def test_what_the_environment_fixes_stays(monkeypatch: pytest.MonkeyPatch) -> No
 def test_what_is_kept_is_good_when_the_environment_no_longer_rules(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KUKURI_SIDECAR_ENABLE_DHT", "true")
     with pytest.raises(InvalidConfig, match="enable_dht: true or false expected"):
-        settings().propose({"enable_dht": 1}, persist=True)  # equal to true in Python only
+        settings().propose({"enable_dht": 1}, persist=True)  # 1 equals true only in Python
 
 
 @pytest.mark.parametrize(("bundle", "field"), [([], "--config"), ({"max_peers": "x"}, "max_peers")])
@@ -140,7 +140,7 @@ def test_a_persisted_value_is_there_after_a_restart(profile: Profile) -> None:
 
 
 def test_what_only_newer_versions_know_survives(profile: Profile) -> None:
-    """J16."""
+    """Fields that only a newer version knows are kept."""
     newer = {"later": {"deep": [1]}, "net": {"advertise": [], "quic_v2": True}, "max_peers": 9}
     profile.write(CONFIG_FILE, json.dumps(newer).encode())
     ours = settings(profile)
@@ -163,3 +163,19 @@ def test_a_file_that_broke_meanwhile_is_not_replaced(profile: Profile) -> None:
 def test_without_a_profile_nothing_is_kept() -> None:
     ours = settings()
     assert ours.save(ours.propose({"max_peers": 7}, persist=True)) is False
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_file_of_a_windows_editor_is_like_any_other(profile: Profile, encoding: str) -> None:
+    """Notepad and PowerShell start a file with a byte order mark."""
+    profile.write(CONFIG_FILE, json.dumps({"max_peers": 7, "später": 1}, ensure_ascii=False).encode(encoding))
+    ours = settings(profile)
+    assert (ours.config.max_peers, len(ours.warnings)) == (7, 1)
+    change(ours, {"max_peers": 8}, persist=True)
+    assert kept(profile) == {"max_peers": 8, "später": 1}
+
+
+def test_half_a_character_in_a_file_is_named(profile: Profile) -> None:
+    profile.write(CONFIG_FILE, "{}".encode("utf-16") + b"\0")
+    with pytest.raises(InvalidConfig, match=CONFIG_FILE):
+        settings(profile)

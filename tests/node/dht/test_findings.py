@@ -1,4 +1,4 @@
-"""Findings between a look-up and its reader: a flood costs old finds, never an end."""
+"""The queue between a lookup and its reader: an overflow drops old finds, but never the end of a lookup."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def end(lookup: LookupId = V4) -> LookupFinished:
 
 @pytest.mark.parametrize("over", [-1, 0, 1, MAX_FINDS_WAITING])
 async def test_a_slow_reader_loses_the_oldest_and_gets_every_end(over: int) -> None:
-    """With 256 finds waiting the end was lost, and the reader waited for ever."""
+    """Regression: with 256 finds waiting, the end was lost and the reader waited for ever."""
     findings = Findings(2)
     count = MAX_FINDS_WAITING + over
     findings.add(end(V6))

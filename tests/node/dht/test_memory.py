@@ -1,4 +1,4 @@
-"""Good nodes survive a restart, in the DHT that they belong to."""
+"""Good nodes survive a restart, but only for the DHT that they belong to."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_who_moves_to_another_dht_saves_for_that_one(profile: Profile) -> None:
 
 @pytest.mark.parametrize("bootstrap", [[], ["a.example:1"], ["127.0.0.1:6881"]])
 def test_nodes_of_another_dht_are_not_taken(profile: Profile, bootstrap: list[str]) -> None:
-    """Who moves to a private DHT must not go on talking to the public one."""
+    """After a change to a private DHT, the node must not contact nodes of the public one."""
     DhtMemory(Memory(profile), BOOTSTRAP).save_nodes(BOTH)
     assert load(profile, bootstrap) == ({}, [])
 
@@ -82,22 +82,12 @@ def test_nodes_are_bounded(profile: Profile, over: int) -> None:
     assert warnings == []
 
 
-GOOD = {"version": 1, "bootstrap": sorted(BOOTSTRAP), "families": []}
-FAMILY = {"own_id": "00" * 20, "is_ipv6": False, "nodes": [{"id": "01" * 20, "address": "192.0.2.1:1"}]}
+GOOD = {"version": 1, "bootstrap": sorted(BOOTSTRAP)}
+NODE = {"id": "01" * 20, "address": "192.0.2.1:1"}
+FAMILY = {"own_id": "00" * 20, "is_ipv6": False, "nodes": [NODE]}
 
 
-@pytest.mark.parametrize(
-    "content",
-    [
-        7,
-        GOOD | {"version": 2},
-        GOOD | {"families": [FAMILY] * 3},
-        GOOD | {"families": [FAMILY | {"own_id": "zz"}]},
-        GOOD | {"families": [FAMILY | {"is_ipv6": True}]},
-        GOOD | {"families": [FAMILY | {"nodes": [{"id": "01" * 20, "address": "host.example:1"}]}]},
-        GOOD | {"families": [FAMILY | {"nodes": [{"id": "01", "address": "192.0.2.1:1"}]}]},
-    ],
-)
+@pytest.mark.parametrize("content", [7, GOOD | {"families": 7}, GOOD | {"version": 2, "families": []}])
 def test_a_damaged_file_is_moved_aside_and_reported(profile: Profile, content: Any) -> None:
     (profile.path / DHT_FILE).write_bytes(msgspec.json.encode(content))
     nodes, warnings = load(profile)
@@ -105,3 +95,26 @@ def test_a_damaged_file_is_moved_aside_and_reported(profile: Profile, content: A
     assert [DHT_FILE in warning for warning in warnings] == [True]
     assert (profile.path / f"{DHT_FILE}.corrupt").exists()
     assert load(profile) == ({}, [])
+
+
+@pytest.mark.parametrize(
+    "families",
+    [
+        [FAMILY, FAMILY | {"own_id": "02" * 20}],
+        [FAMILY, FAMILY | {"is_ipv6": True, "own_id": "zz"}],
+        [FAMILY | {"nodes": [NODE, NODE | {"address": "host.example:1"}]}],
+        [FAMILY | {"nodes": [NODE | {"id": "01"}, NODE]}],
+    ],
+)
+def test_a_damaged_family_or_node_costs_itself_only(profile: Profile, families: Any) -> None:
+    (profile.path / DHT_FILE).write_bytes(msgspec.json.encode(GOOD | {"families": families}))
+    nodes, warnings = load(profile)
+    address = SocketAddr("192.0.2.1", 1)
+    assert nodes == {False: SavedNode(DhtNodeId(bytes(20)), (NodeInfo(DhtNodeId(b"\1" * 20), address),))}
+    assert [DHT_FILE in warning for warning in warnings] == [True]
+
+
+def test_a_node_of_the_other_address_family_is_not_taken(profile: Profile) -> None:
+    families = [FAMILY | {"nodes": [NODE | {"address": "[2001:db8::1]:1"}]}]
+    (profile.path / DHT_FILE).write_bytes(msgspec.json.encode(GOOD | {"families": families}))
+    assert load(profile) == ({False: SavedNode(DhtNodeId(bytes(20)), ())}, [])

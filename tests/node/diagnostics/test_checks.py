@@ -1,4 +1,7 @@
-"""What the checks make of what was found; `tests/e2e/test_diagnostics.py` finds it for real."""
+"""The conclusions that the checks draw from evidence.
+
+`tests/e2e/test_diagnostics.py` collects real evidence.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from kukuri_sidecar.node.diagnostics.findings import (
 from kukuri_sidecar.node.events import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.info import TopicInfo
-from kukuri_sidecar.rpc import forms
+from kukuri_sidecar.rpc import common_types
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
 
@@ -72,7 +75,7 @@ def hosts(*v4: Reach, v6: tuple[Reach, ...] = ()) -> DhtHosts:
 
 
 def found(now: dict[str, Any] | None = None, **changes: Any) -> Found:
-    """A healthy node, but for the changes."""
+    """Return the evidence of a healthy node with some changes."""
     healthy: dict[str, Any] = {
         "dht_hosts": hosts(GOOD, GOOD, GOOD),
         "resolver": Resolver(GOOD),
@@ -87,7 +90,7 @@ def found(now: dict[str, Any] | None = None, **changes: Any) -> Found:
 
 
 def claims(evidence: Found) -> list[str]:
-    """The advice ids, the likeliest cause first."""
+    """Return the advice ids, the most likely cause first."""
     results = by_cause([(check.id, check.judge(evidence)) for check in CHECKS])
     return [str(verdict.advice_id) for _, verdict in results if verdict.status in ("warn", "fail")]
 
@@ -105,15 +108,15 @@ ONLY = Config(relay=RelayConfig(mode="only"))
 
 CASES: list[tuple[Found, list[str]]] = [
     (found(), []),
-    (Found(NOW), []),  # no probe came through: nothing is claimed
+    (Found(NOW), []),  # no probe succeeded, so no conclusion is possible
     (found({"interfaces": 0}, dht_hosts=hosts(), alive=None), ["offline"]),
     (found(dht_hosts=hosts(Reach.NO_ROUTE), alive=None), ["offline"]),
     (found(dht_hosts=hosts(Reach.FORBIDDEN, Reach.FORBIDDEN), alive=None), ["udp_blocked_locally"]),
     (found(dht_hosts=hosts(), alive=Reach.FORBIDDEN), ["udp_blocked_locally"]),
     (found(dht_hosts=hosts(SILENT, SILENT), alive=None), ["udp_blocked"]),
-    (found(dht_hosts=hosts(SILENT), alive=None), ["dht_hosts_dead"]),  # one may be dead, two hardly
+    (found(dht_hosts=hosts(SILENT), alive=None), ["dht_hosts_dead"]),  # one host may be dead, but hardly both
     (found(dht_hosts=DEAD, alive=SILENT), ["udp_blocked"]),
-    (found(dht_hosts=DEAD, alive=GOOD), ["dht_hosts_dead"]),  # UDP works: the hosts do not
+    (found(dht_hosts=DEAD, alive=GOOD), ["dht_hosts_dead"]),  # UDP works, but the hosts are dead
     (found({"dht_good_nodes": 0}, dht_hosts=hosts(Reach.REFUSED)), ["dht_hosts_dead"]),
     (
         found(dht_hosts=DEAD, alive=None, resolver=Resolver(SILENT), relays=(Relay(SILENT),)),
@@ -128,7 +131,7 @@ CASES: list[tuple[Found, list[str]]] = [
     (found(relays=(Relay(GOOD, MAX_SKEW_S),)), []),
     (found(relays=(Relay(GOOD, MAX_SKEW_S + 0.1),)), ["clock_wrong"]),
     (found(relays=(Relay(GOOD, -MAX_SKEW_S - 0.1),)), ["clock_wrong"]),
-    (found(relays=(Relay(SILENT), Relay(GOOD))), []),  # one is enough
+    (found(relays=(Relay(SILENT), Relay(GOOD))), []),  # one working relay is enough
     (found(relays=(Relay(SILENT),)), ["pkarr_dead"]),
     (found(carriers=()), []),
     (found(carriers=(Carrier(GOOD), Carrier(SILENT))), ["relay_dead"]),
@@ -146,15 +149,25 @@ CASES: list[tuple[Found, list[str]]] = [
     (found(peers=(BootstrapPeer("no_addresses"),)), ["peer_unknown_place"]),
     (found(peers=(BootstrapPeer("handshake_failed", has_other_alpn=True),)), ["peer_other_protocol"]),
     (found(peers=(BootstrapPeer("limit_reached"),)), ["max_peers_reached"]),
-    (found({"limits": {"max_peers": (50, 50), "topics": (1, 64)}}), []),  # full, and nobody is missing
+    (found({"limits": {"max_peers": (50, 50), "topics": (1, 64)}}), []),  # full, but every peer is connected
     (found({"limits": {"max_peers": (2, 50), "topics": (63, 64)}}), []),
     (found({"limits": {"max_peers": (2, 50), "topics": (64, 64)}}), ["limit_reached"]),
     (found({"topics": (ALONE,)}), ["compare_topic_ids"]),
     (found({"topics": (ALONE,), "connected": 0}, peers=()), ["no_bootstrap"]),
-    (found({"config": OFF}, dht_hosts=None), []),  # somebody was found without it
+    (found({"config": OFF}, dht_hosts=None), []),  # peers were found without it
     (found({"config": OFF, "connected": 0, "topics": ()}, dht_hosts=None), ["dht_off"]),
     (found({"is_multicast_port_taken": True}), ["multicast_port_taken"]),
     (found(component("local", state="degraded", last_error=None)), ["multicast_dead"]),
+    (found({"is_local_network_forbidden": True}), ["local_network_forbidden"]),
+    (
+        found({"is_local_network_forbidden": True}, peers=(BootstrapPeer("offline"),)),
+        ["local_network_forbidden"],  # not the peer's fault: it is on that network
+    ),
+    (
+        found({"is_local_network_forbidden": True}, peers=(BootstrapPeer("dial_timeout"),)),
+        ["peer_offline", "local_network_forbidden"],
+    ),
+    (found(peers=(BootstrapPeer("offline"),)), ["peer_offline"]),
     (found(component("messages", state="degraded", last_error="limit_reached")), ["host_reads_slowly"]),
     (found(component("messages", state="degraded", last_error="rate_limited")), ["publishes_too_fast"]),
     (found({"public": {False: None}}), ["nat_symmetric"]),
@@ -171,10 +184,10 @@ def test_the_causes_in_order_and_nothing_else(evidence: Found, wanted: list[str]
 
 
 def test_every_advice_is_given_by_some_case() -> None:
-    """Or by the command line, for a node that could not even start."""
+    """Each advice comes from a case above, or from the command line when the node could not start."""
     given = {advice for _, wanted in CASES for advice in wanted}
     assert given | {"port_taken", "profile_in_use", "identity_corrupt"} == set(ADVICE)
 
 
 def test_the_contract_names_the_same_checks() -> None:
-    assert [check.id for check in CHECKS] == [*get_args(forms.CheckId)]
+    assert [check.id for check in CHECKS] == [*get_args(common_types.CheckId)]

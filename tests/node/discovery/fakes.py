@@ -1,4 +1,4 @@
-"""Sources that do as they are told."""
+"""Discovery sources and sinks with scripted behaviour."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def at(port: int) -> SocketAddr:
 
 @dataclass(eq=False)
 class Source:
-    """Yields one find per (pause, port), then ends as told."""
+    """Yields one find per (pause, port), then ends as configured."""
 
     name: str
     finds: list[tuple[float, int]] = field(default_factory=list)
@@ -46,10 +46,10 @@ class Source:
 
 @dataclass(eq=False)
 class LivingSink(Source):
-    """A source with a life of its own that keeps records too; ``log`` says what happened to it, and when."""
+    """A source with a background task that is also a sink; ``log`` records its events with their times."""
 
     log: list[tuple[float, object]] = field(default_factory=list)
-    crashes: list[Exception] = field(default_factory=list)  # one per life
+    crashes: list[Exception] = field(default_factory=list)  # one per run
     publish_takes_s: float = 0.0
     refuses: Exception | None = None
 

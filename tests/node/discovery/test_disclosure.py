@@ -1,4 +1,4 @@
-"""What `privacy.describe` says of a sink is what the sink was really told, down to the bytes."""
+"""`privacy.describe` lists exactly the bytes that each sink was given."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.net.clock import Instants
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import DhtRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.provider import Disclosure, Policy, disclosure_of, policy_of, select

@@ -1,4 +1,4 @@
-"""How often DNS servers are asked; what they answer: test_relays."""
+"""How often DNS servers are queried; test_relays covers their responses."""
 
 from __future__ import annotations
 

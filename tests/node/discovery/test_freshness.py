@@ -26,7 +26,7 @@ def test_no_record_that_is_older_than_one_before_counts(timestamps: list[int]) -
 
 
 def test_records_from_the_future_never_count() -> None:
-    """A record of the year 3000 would shut out every later one."""
+    """A record of the year 3000 would make every later record look old."""
     memory = freshness()
     assert not memory.admit(A, NOW_US + MAX_AHEAD_US + 1, "dht")
     assert memory.admit(A, NOW_US, "dht")
@@ -55,7 +55,7 @@ def test_endpoints_do_not_disturb_each_other_and_the_oldest_is_forgotten() -> No
 
 
 def test_places_that_are_written_at_other_times_are_no_replays() -> None:
-    """iroh writes to relays every 5 minutes, to the DHT every hour, and may say more of itself there."""
+    """iroh publishes to relays every 5 minutes but to the DHT every hour, and may publish more data there."""
     memory = freshness()
     memory.admit(A, NOW_US, "pkarr")
     assert memory.admit(A, NOW_US - MAX_LAG_US, "dht")

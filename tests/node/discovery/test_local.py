@@ -1,4 +1,4 @@
-"""The source and sink ``local`` on the virtual clock: several of them on one network without loss."""
+"""Source and sink ``local`` on the virtual clock: several nodes on one network without packet loss."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from anyio.abc import TaskStatus
 from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.interfaces import Link
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.fields import Config, PublishConfig
 from kukuri_sidecar.node.discovery import local
+from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.local import PATIENCE_S, LocalNetwork
 from kukuri_sidecar.node.discovery.provider import Discovered, select
-from kukuri_sidecar.node.discovery.service import Discovery
-from kukuri_sidecar.node.discovery.sources import Surroundings, wanted_sources
+from kukuri_sidecar.node.discovery.sources import SourceContext, wanted_sources
 from kukuri_sidecar.node.events import EndpointFound, NodeEvent
-from kukuri_sidecar.node.providers.desk import Desk
-from kukuri_sidecar.node.rendezvous.nearby import Nearby
-from kukuri_sidecar.node.rendezvous.search import Plan, Search
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -46,7 +46,7 @@ OTHER_LINK = Link("eth1", 3, (ip_interface("10.9.0.1/24"),))
 
 @dataclass
 class Cable:
-    """Every datagram reaches everybody after a millisecond, its sender included."""
+    """Delivers every datagram to all nodes after a millisecond, including the sender."""
 
     is_plugged: bool = True
     said: list[LocalMessage] = field(default_factory=list)
@@ -66,7 +66,7 @@ class Cable:
 
 
 class Plug:
-    """Stands for ``net.multicast.Multicast``."""
+    """Replaces ``net.multicast.Multicast``."""
 
     def __init__(self, cable: Cable, received: Callable[[bytes, str], None]) -> None:
         self.cable, self.received = cable, received
@@ -93,18 +93,20 @@ class Plug:
 
 
 class Laptop:
-    def __init__(self, number: int, agenda: Agenda, rng: Random, interfaces: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, number: int, timer_queue: TimerQueue, rng: Random, interfaces: tuple[str, ...] = ()
+    ) -> None:
         self.id: EndpointId = SecretKey(bytes([number]) * 32).endpoint_id
         self.address = SocketAddr("10.0.0.1", 4000 + number)
         self.peers, self.topic, self.events = FakePeers(), FakeTopic(), list[NodeEvent]()
-        self.nearby = Nearby(self.id, self.peers, agenda)  # type: ignore[arg-type]  # a stand-in
+        self.nearby = LocalNetworkRendezvous(self.id, self.peers, timer_queue)  # type: ignore[arg-type]  # a stand-in
         self.make = lambda: LocalNetwork(
             self.id,
             self.own_addresses,
             self.nearby,
             Tally(),
             interfaces,
-            agenda=agenda,
+            timer_queue=timer_queue,
             emit=self.events.append,
             rng=rng,
         )
@@ -118,7 +120,7 @@ class Laptop:
         return (self.address,)
 
     def join(self) -> None:
-        self.nearby.start(Search(TOPIC, Plan(("announce",)), self.topic, tuple, tuple))
+        self.nearby.start(TopicSearch(TOPIC, Plan(("announce",)), self.topic, tuple, tuple))
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[LocalNetwork]:
@@ -130,22 +132,22 @@ class Laptop:
 
 
 class Room:
-    def __init__(self, cable: Cable, agenda: Agenda, rng: Random) -> None:
-        self.cable, self.agenda, self.rng = cable, agenda, rng
+    def __init__(self, cable: Cable, timer_queue: TimerQueue, rng: Random) -> None:
+        self.cable, self.timer_queue, self.rng = cable, timer_queue, rng
 
     def laptop(self, number: int, interfaces: tuple[str, ...] = ()) -> Laptop:
-        return Laptop(number, self.agenda, self.rng, interfaces)
+        return Laptop(number, self.timer_queue, self.rng, interfaces)
 
 
 @pytest.fixture
 async def room(monkeypatch: pytest.MonkeyPatch, rng: Random) -> AsyncIterator[Room]:
-    cable, agenda = Cable(), Agenda()
+    cable, timer_queue = Cable(), TimerQueue()
     monkeypatch.setattr(local, "Multicast", lambda received: Plug(cable, received))
     monkeypatch.setattr(local, "links", lambda: (ETHERNET, OTHER_LINK))
     async with anyio.create_task_group() as tasks:
         cable.tasks = tasks
-        await tasks.start(agenda.run)
-        yield Room(cable, agenda, rng)
+        await tasks.start(timer_queue.run)
+        yield Room(cable, timer_queue, rng)
         tasks.cancel_scope.cancel()
 
 
@@ -157,14 +159,14 @@ async def finds(laptop: Laptop, endpoint_id: EndpointId) -> list[Discovered]:
 async def test_two_laptops_find_each_other_within_half_a_second(room: Room) -> None:
     a, b = room.laptop(1), room.laptop(2)
     async with a.running():
-        await anyio.sleep(300)  # it rests
+        await anyio.sleep(300)  # the queries have stopped
         async with b.running():
             await anyio.sleep(0.5)
             assert (a.found, b.found) == ([b.id], [a.id])
-            assert a.peers.learnt == b.peers.learnt == {}  # nothing in common, nobody is dialled
+            assert a.peers.learnt == b.peers.learnt == {}  # no common topic, so no dial
             start = anyio.current_time()
             assert await finds(a, b.id) == [Discovered(b.id, (b.address,), (), "local")]
-            assert anyio.current_time() - start == PATIENCE_S  # for whatever else it says
+            assert anyio.current_time() - start == PATIENCE_S  # it waits for further records
             assert await finds(a, EndpointId(bytes(32))) == []
 
 
@@ -186,7 +188,7 @@ async def test_leaving_says_goodbye_unless_a_successor_speaks(room: Room) -> Non
         async with a.running():
             await anyio.sleep(1)
             a.network = a.make()
-            async with AsyncExitStack() as old:  # the settings changed: both live for a moment
+            async with AsyncExitStack() as old:  # after a change of settings, old and new instance overlap
                 old.enter_context(anyio.CancelScope())
                 await old.enter_async_context(a.running())
                 await anyio.sleep(1)
@@ -249,20 +251,20 @@ async def test_nobody_here_can_send_us_elsewhere(room: Room) -> None:
         assert await finds(a, b.id) == [Discovered(b.id, (near,), (), "local")]
         await network.publish(EndpointData((victim,)))
         await anyio.sleep(1)
-        assert a.found == [b.id, b.id]  # an endpoint that is nowhere is not found
+        assert a.found == [b.id, b.id]  # no find for an endpoint that does not exist
 
 
 async def test_it_is_switched_while_the_node_runs(room: Room, rng: Random) -> None:
-    """J12: off means silent within a second, and on means there within one."""
+    """Disabling ends all multicast within a second, and enabling takes effect within a second."""
     a, b = room.laptop(1), room.laptop(2)
-    surroundings = Surroundings(
+    surroundings = SourceContext(
         identity=SecretKey(bytes([1]) * 32),
         dht=None,
-        providers=Desk(),
+        providers=ProviderRegistry(),
         freshness=Freshness(lambda: 0),
         own_addresses=a.own_addresses,
         nearby=a.nearby,
-        agenda=room.agenda,
+        timer_queue=room.timer_queue,
         tallies=defaultdict(Tally),
         emit=a.events.append,
         rng=rng,
@@ -276,7 +278,7 @@ async def test_it_is_switched_while_the_node_runs(room: Room, rng: Random) -> No
     )
 
     def configure(**fields: Any) -> None:
-        config = Config(enable_dns=False, enable_pkarr=False, **fields)  # else the real ones are asked
+        config = Config(enable_dns=False, enable_pkarr=False, **fields)  # do not query real servers
         discovery.use(wanted_sources(config, surroundings))
 
     async with anyio.create_task_group() as tasks, b.running():
@@ -284,7 +286,7 @@ async def test_it_is_switched_while_the_node_runs(room: Room, rng: Random) -> No
         configure()
         await anyio.sleep(0.5)
         assert (a.found, b.found) == ([b.id], [a.id])
-        configure()  # nothing has changed
+        configure()  # no change
         configure(enable_local=False)
         await anyio.sleep(1)
         assert b.network._core.cache.get(a.id) is None
@@ -293,8 +295,8 @@ async def test_it_is_switched_while_the_node_runs(room: Room, rng: Random) -> No
         assert not any(one.records and one.records[0].endpoint_id == a.id for one in room.cable.said[said:])
         configure(publish=PublishConfig(local="none"))
         await anyio.sleep(1)
-        assert a.found == [b.id, b.id]  # we listen ...
-        assert b.found == [a.id]  # ... and say nothing
+        assert a.found == [b.id, b.id]  # it still listens ...
+        assert b.found == [a.id]  # ... but announces nothing
         tasks.cancel_scope.cancel()
 
 
@@ -306,4 +308,4 @@ async def test_only_the_interfaces_that_were_named_are_used(room: Room) -> None:
             await a.network.publish(EndpointData((a.address,)))
         tasks.cancel_scope.cancel()
     async with b.running():
-        assert b.network._multicast.links == (ETHERNET,)  # not where we have no address
+        assert b.network._multicast.links == (ETHERNET,)  # not on a link where we have no address

@@ -2,7 +2,13 @@ from __future__ import annotations
 
 import pytest
 
-from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Policy, select, worth_a_dial, worth_a_visit
+from kukuri_sidecar.node.discovery.provider import (
+    MAX_ADDRESSES,
+    Policy,
+    allowed_relay_urls,
+    select,
+    worth_a_dial,
+)
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 
@@ -25,7 +31,7 @@ RELAY = ("https://relay.example.org/",)
 def test_a_policy_decides_what_a_record_says(
     policy: Policy, relays: tuple[str, ...], wanted: EndpointData
 ) -> None:
-    """R33; `auto` is iroh's own default while a relay is in use."""
+    """`auto` is iroh's default: the relay while one is in use, otherwise the direct addresses."""
     assert select(policy, DIRECT, relays) == wanted
 
 
@@ -49,7 +55,7 @@ def test_a_policy_decides_what_a_record_says(
     ],
 )
 def test_private_addresses_count_only_in_the_same_network(host: str, own: str, is_kept: bool) -> None:
-    """trust.md E3: a public record must not make us send into somebody's inner network."""
+    """A public record must not make us send packets into an unrelated private network."""
     address = SocketAddr(host, 9)
     assert worth_a_dial([address], [SocketAddr(own, 1)]) == ((address,) if is_kept else ())
 
@@ -74,4 +80,4 @@ def test_a_record_fills_a_dial_only_so_far(count: int) -> None:
     ],
 )
 def test_strangers_send_us_to_no_relay_inside_other_networks(url: str, is_kept: bool) -> None:
-    assert worth_a_visit([url], [SocketAddr("10.1.9.9", 1)]) == ((url,) if is_kept else ())
+    assert allowed_relay_urls([url], [SocketAddr("10.1.9.9", 1)]) == ((url,) if is_kept else ())

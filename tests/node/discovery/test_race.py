@@ -1,4 +1,4 @@
-"""Several sources asked the same question."""
+"""Several sources searched for one endpoint at the same time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Records in the DHT over virtual days: kept alive, replaced, found; lies and replays ignored."""
+"""Records in the DHT over virtual days: republished, replaced, found; false and replayed ones ignored."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from kukuri_sidecar.errors import Offline
 from kukuri_sidecar.net.clock import Instants
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import BOOTSTRAP_PATIENCE_S, DhtRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, MAX_RELAYS, Discovered, Policy, select
@@ -95,7 +95,7 @@ def theirs(
 
 
 async def test_the_record_is_never_absent_for_a_day_and_its_bytes_stay_the_same(world: World) -> None:
-    """R47, J5; the nodes that keep it forget it after two hours."""
+    """DHT nodes drop a record after two hours, so it must be republished in time."""
     await anyio.sleep(DEBOUNCE_MAX_S + LATENCY_S + 0.01)
     until = anyio.current_time() + 24 * HOUR_S
     while anyio.current_time() < until:
@@ -120,7 +120,7 @@ async def test_a_new_address_replaces_the_old_ones_within_a_second(world: World)
     world.publisher.changed()
     await anyio.sleep(0.3)
     world.addresses = (THERE, HERE)
-    world.publisher.changed()  # a burst is one record
+    world.publisher.changed()  # several changes in a row cause one record
     await anyio.sleep(10)
     (_, _), (at, second) = world.dht.puts
     assert DEBOUNCE_MIN_S <= at - LATENCY_S - changed_at <= DEBOUNCE_MAX_S
@@ -149,7 +149,10 @@ async def test_the_seq_grows_even_when_the_clock_goes_back(rng: Random) -> None:
 
 
 async def test_a_newer_record_of_our_own_key_is_outdone(world: World) -> None:
-    """Left by a run with another clock, or by our identity elsewhere: the present one must be found."""
+    """A run with a wrong clock, or our identity on another machine, may have left it.
+
+    The current record must replace it.
+    """
     later = sign_endpoint_data(OURS, EndpointData((THERE,)), now_us() + 3_600_000_000).to_item()
     world.dht.store(later)
     await anyio.sleep(5)
@@ -256,7 +259,7 @@ async def test_a_record_is_found_with_its_age_and_within_bounds(world: World, ov
 
 
 async def test_a_replayed_record_is_ignored_and_a_later_one_streamed(world: World) -> None:
-    """trust.md R2: whoever keeps an old record of the peer must not be able to lead us there."""
+    """An attacker who kept an old record must not be able to direct us to that address."""
     old = theirs(now_us() - 60_000_000, (SocketAddr("1.1.1.1", 1),))
     new = theirs(now_us())
     world.dht.replays.append(old)

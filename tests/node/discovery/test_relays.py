@@ -1,4 +1,4 @@
-"""Records at pkarr relays and in DNS, through our own servers in this process and through unfriendly ones."""
+"""Records at pkarr relays and in DNS, with our own servers in this process and with misbehaving ones."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 pytestmark = pytest.mark.anyio
 
 OURS, THEIRS = SecretKey(b"o" * 32), SecretKey(b"t" * 32)
-PLACE = SocketAddr("192.0.2.7", 7)  # TEST-NET-1: nobody is there, and it is nobody's own network
+PLACE = SocketAddr("192.0.2.7", 7)  # TEST-NET-1: no host has this address, and it is not private
 GLOBAL = SocketAddr("1.2.3.4", 7)
 RELAYS = tuple(f"https://r{number}.example/" for number in range(3))
 
@@ -48,7 +48,7 @@ async def records() -> AsyncIterator[Listening]:
 
 @asynccontextmanager
 async def relay(handler: Callable[[HttpRequest], Awaitable[HttpReply]]) -> AsyncIterator[str]:
-    """A relay that answers as the test says."""
+    """Run a relay whose responses the test provides."""
     server = HttpServer(SocketAddr("127.0.0.1", 0), handler, max_body_bytes=2_000)
     url = f"http://{await server.bind()}"
     async with anyio.create_task_group() as tasks:
@@ -83,7 +83,7 @@ async def found(one: DiscoveryProvider, secret: SecretKey = THEIRS) -> list[Disc
 
 
 async def found_often(one: DiscoveryProvider) -> None:
-    """Ask until there is trouble; a busy machine may earn more questions meanwhile."""
+    """Search until an error occurs; on a busy machine the rate limit may allow more requests meanwhile."""
     for _ in range(1_000):
         await found(one)
 

@@ -1,4 +1,4 @@
-"""Every component in every state that it can have, without a border on which it flickers."""
+"""Every component reaches each of its states, and none flickers between two states."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ _reached: dict[str, set[State]] = defaultdict(set)
 
 @dataclass
 class Node:
-    """A node of which only facts exist; looked at every second."""
+    """A simulated node that consists only of facts, observed every second."""
 
     facts: Facts = NOTHING
     now: float = 1000.0
@@ -66,7 +66,7 @@ class Node:
             _reached[name].add(shown.verdict.state)
 
     def become(self, seconds: float = 0.0, **facts: Any) -> None:
-        """Let the facts be these from now on, and time pass."""
+        """Set facts, then let time pass."""
         self.facts = replace(self.facts, **facts)
         self.look()
         end = self.now + seconds
@@ -75,7 +75,7 @@ class Node:
             self.look()
 
     def count(self, seconds: int, **steps: int) -> None:
-        """Let numbers grow by their steps every second."""
+        """Increase counters by their steps every second."""
         for _ in range(seconds):
             grown = {name: getattr(self.facts, name) + step for name, step in steps.items()}
             self.become(1.0, **grown)
@@ -94,7 +94,7 @@ def topics(joined: int = 0, joining: int = 0, isolated: int = 0) -> TopicHealth:
 
 @pytest.fixture(scope="module", autouse=True)
 def _every_state_is_reached(request: pytest.FixtureRequest) -> Iterator[None]:
-    """After the whole file only: a test that runs alone reaches what it reaches."""
+    """Only when the whole file runs: a single test reaches only some of the states."""
     yield
     whole = {name for name in globals() if name.startswith("test_")}
     if whole <= {item.originalname for item in request.session.items if item.module is request.module}:
@@ -112,7 +112,7 @@ def test_an_empty_configuration_is_well() -> None:
     assert {node.state(name) for name in STATES} == {"disabled", "idle", "ok"}
 
 
-# --- the seed's four, and what surrounds them ------------------------------------------------------------
+# --- dht, topics, udp and what depends on them --------------------------------------------------------------
 
 
 def test_dht_from_the_first_node_to_the_last() -> None:
@@ -234,7 +234,7 @@ def test_blocked_udp_is_shown_at_once_and_relays_may_do_without() -> None:
 def test_one_dead_peer_after_a_quiet_hour_proves_nothing() -> None:
     node = Node()
     node.become(3600.0, datagrams_sent=100, datagrams_received=100, dht=dht(20, responses=50))
-    node.count(10, datagrams_sent=8)  # the dial of ten seconds
+    node.count(10, datagrams_sent=8)  # packets of a dial that takes ten seconds
     node.become(3600.0)
     assert node.state("udp") == "ok"
 
@@ -310,7 +310,7 @@ def test_rpc() -> None:
     assert node.state("rpc") == "ok"
 
 
-# --- what is told ----------------------------------------------------------------------------------------
+# --- reported changes ---------------------------------------------------------------------------------------
 
 
 def test_a_component_on_the_border_does_not_flicker() -> None:

@@ -28,7 +28,7 @@ def places(*ports: int) -> tuple[HostPort, ...]:
     return tuple(HostPort("192.0.2.1", port) for port in ports)
 
 
-# --- what is said of one peer --------------------------------------------------------------------------
+# --- addresses of one peer ----------------------------------------------------------------------------------
 
 
 def test_nothing_is_known_of_a_stranger() -> None:
@@ -96,7 +96,7 @@ def test_forgetting_takes_everything() -> None:
     assert (peer(1) in book, book.hosts(peer(1)), book.known()) == (False, (), ())
 
 
-# --- limits: one lying source must not fill a dial, nor strangers the book -----------------------------
+# --- limits: one false source must not fill a dial, nor unknown peers the address book ----------------------
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_a_peer_has_a_most_of_origins(count: int) -> None:
     for number in range(count):
         book.learn(peer(1), places(number + 1), f"origin {number}")
     assert book.origins(peer(1)) == tuple(f"origin {number}" for number in range(min(count, MAX_ORIGINS)))
-    book.learn(peer(1), places(99), "origin 0")  # a known one may still correct itself
+    book.learn(peer(1), places(99), "origin 0")  # a known source may still correct its addresses
     assert places(99)[0] in book.hosts(peer(1))
 
 
@@ -124,7 +124,7 @@ def test_the_book_has_a_most_of_peers_and_forgets_the_least_recently_mentioned(c
     book = AddressBook()
     book.learn(peer(0), places(1), "gossip")
     book.learn(peer(1), places(1), "gossip")
-    book.prove(peer(0), SocketAddr("192.0.2.1", 1), NOW_MS)  # mentioned again
+    book.prove(peer(0), SocketAddr("192.0.2.1", 1), NOW_MS)  # mentioned again, so most recent
     for number in range(2, count):
         book.learn(peer(number), places(1), "gossip")
     assert len(book) == min(count, MAX_PEERS)
@@ -134,7 +134,7 @@ def test_the_book_has_a_most_of_peers_and_forgets_the_least_recently_mentioned(c
 
 @pytest.mark.parametrize("origin", HOST_ORIGINS)
 def test_a_flood_of_strangers_does_not_push_out_whom_the_host_named(origin: str) -> None:
-    """Shuffles name as many invented peers as somebody likes; the bootstrap peers are named once."""
+    """Shuffles may name any number of invented peers, but the bootstrap peers are named only once."""
     book = AddressBook()
     for number in range(64):
         book.learn(peer(number), places(number + 1), origin)
@@ -146,7 +146,7 @@ def test_a_flood_of_strangers_does_not_push_out_whom_the_host_named(origin: str)
 
 
 def test_a_flood_of_strangers_pushes_out_nobody_whom_we_met() -> None:
-    """Neither those that are only told of nor those that come by themselves, as many as they like."""
+    """Neither peers that others mention nor peers that connect by themselves may evict known ones."""
     book = AddressBook()
     friends = range(MAX_PEERS - MAX_STRANGERS - 1)
     for number in friends:
@@ -167,7 +167,7 @@ def test_a_host_that_names_too_many_pushes_out_its_own_oldest() -> None:
     assert book.known() == tuple(peer(number) for number in range(5, MAX_PEERS + 5))
 
 
-# --- what no datagram can reach ------------------------------------------------------------------------
+# --- addresses that no datagram can reach -------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_a_host_that_names_too_many_pushes_out_its_own_oldest() -> None:
     ],
 )
 def test_addresses_of_nobody_or_of_everybody_are_left_out(host: str) -> None:
-    """A lie must not make us shout at a whole link (trust.md E3)."""
+    """A false record must not make us send to broadcast or multicast addresses."""
     book = AddressBook()
     book.learn(peer(1), [HostPort(host, 5), *places(1)], "gossip")
     assert book.hosts(peer(1)) == places(1)
@@ -206,7 +206,7 @@ def test_port_0_is_nowhere() -> None:
     assert book.hosts(peer(1)) == ()
 
 
-# --- every sequence ------------------------------------------------------------------------------------
+# --- every sequence of calls --------------------------------------------------------------------------------
 
 PEERS = st.integers(0, 3).map(peer)
 HOSTS = st.builds(
@@ -216,7 +216,7 @@ ORIGINS = st.sampled_from(["gossip", "ticket", "dns"])
 
 
 class AnySequence(RuleBasedStateMachine):
-    """The order of mention, no duplicates, the proven place first: whatever happens."""
+    """Invariants: order of mention, no duplicates, the verified address first."""
 
     def __init__(self) -> None:
         super().__init__()

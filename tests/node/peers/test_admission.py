@@ -1,4 +1,4 @@
-"""Who may come in: the host's word, and a proof of work while the pool is nearly full."""
+"""Admission of unknown peers: the application's decision, and proof of work while the pool is nearly full."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.node.events import ProviderAsked
 from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, Visitor
-from kukuri_sidecar.node.providers.desk import Desk
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import decode_ticket
 from sim.nodes import World, simulated_world, until
@@ -27,9 +27,9 @@ async def world(rng: Random) -> AsyncIterator[World]:
 
 
 class Host:
-    """Answers questions about strangers after a while; None: never."""
+    """Answers admission questions after a delay; None: never."""
 
-    def __init__(self, desk: Desk, says: str | None, after_s: float | None = 0.1) -> None:
+    def __init__(self, desk: ProviderRegistry, says: str | None, after_s: float | None = 0.1) -> None:
         self.asked: list[ProviderAsked] = []
         self._desk, self._says, self._after_s = desk, says, after_s
         desk.register("door", ["admission"], self._ask)
@@ -48,9 +48,9 @@ class Host:
 
 @pytest.mark.parametrize("says", [None, "not a member"])
 async def test_the_host_has_the_last_word_on_strangers(world: World, says: str | None) -> None:
-    """Whoever waits is in no topic; what it has said meanwhile is not lost."""
+    """While it waits for the decision a peer is in no topic, but its messages are kept."""
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = Desk()
+    a.peers.admission.desk = desk = ProviderRegistry()
     host = Host(desk, says)
     await a.join()
     async with anyio.create_task_group() as tasks:
@@ -69,7 +69,7 @@ async def test_the_host_has_the_last_word_on_strangers(world: World, says: str |
 
 async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = Desk()
+    a.peers.admission.desk = desk = ProviderRegistry()
     Host(desk, None, after_s=None)
     await a.join()
     await b.join(a.hint)
@@ -78,7 +78,7 @@ async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
 
 async def test_whom_the_host_has_asked_for_needs_no_permission(world: World) -> None:
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = Desk()
+    a.peers.admission.desk = desk = ProviderRegistry()
     host = Host(desk, "nobody")
     await a.peers.connect(b.hint, 5)
     await a.peers.disconnect(b.id, forget=False)
@@ -88,7 +88,7 @@ async def test_whom_the_host_has_asked_for_needs_no_permission(world: World) -> 
 
 
 async def test_near_the_limit_strangers_need_a_proof_of_work(world: World) -> None:
-    """With four places the fourth is for those who have worked for their name, 4 bits here."""
+    """Of four slots the last one requires a proof of work, here of 4 bits."""
     a = await world.node(max_peers=4, admission={"pow_bits": 4})
     strangers = [await world.node() for _ in range(40)]
     idle = [node for node in strangers if proof_bits(node.id) < 4]

@@ -1,4 +1,4 @@
-"""What the application thinks of a peer decides who is dialled, let in, kept and asked."""
+"""The application's opinion of a peer decides whether it is dialled, admitted, kept and searched for."""
 
 from __future__ import annotations
 
@@ -62,7 +62,10 @@ async def world(rng: Random) -> AsyncIterator[World]:
 
 @pytest.mark.anyio
 async def test_a_blocked_peer_is_sent_away_and_comes_in_by_no_door(world: World) -> None:
-    """Neither it nor we dial with success, until it is forgiven; others in the topic do not notice."""
+    """Dials fail in both directions until the block is removed.
+
+    Other members of the topic are not affected.
+    """
     a, b, c = [await world.node() for _ in range(3)]
     for node in (a, b, c):
         await node.join(*([] if node is a else [a.hint]))
@@ -95,7 +98,10 @@ async def test_of_a_stranger_there_is_no_opinion(world: World) -> None:
 
 @pytest.mark.anyio
 async def test_who_is_pinned_stays_and_of_the_others_the_worst_goes(world: World) -> None:
-    """A lower max_peers sends away by weight, pinned ones never; they stay connected without any topic."""
+    """Lowering max_peers evicts the least useful peers first, but never pinned ones.
+
+    Pinned peers stay connected without any topic.
+    """
     a, *others = [await world.node() for _ in range(5)]
     pinned, good, plain, bad = others
     for node in others:

@@ -1,4 +1,4 @@
-"""Who is welcome, whatever was said and done in whatever order (S3): opinions, conduct and room together."""
+"""Admission under any sequence of events: the application's opinions, peer behaviour and free slots."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from kukuri_sidecar.errors import PeerBlocked
 from kukuri_sidecar.node.peers import reputation
+from kukuri_sidecar.node.peers.eviction import GRACE_S, EvictionCandidate, choose_eviction
 from kukuri_sidecar.node.peers.opinions import NEUTRAL, Opinion
 from kukuri_sidecar.node.peers.reputation import Reputation
-from kukuri_sidecar.node.peers.room import GRACE_S, Guest, who_goes
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -23,7 +23,7 @@ somebody = st.sampled_from(PEERS)
 
 
 class Policy(RuleBasedStateMachine):
-    """The model: what the application said last, and which bans were told."""
+    """The model: the application's last opinion of each peer, and the reported bans."""
 
     @initialize()
     def begin(self) -> None:
@@ -88,15 +88,17 @@ class Policy(RuleBasedStateMachine):
             opinion = self.said.get(peer, NEUTRAL)
             is_chosen = peer in chosen or opinion.pinned
             score = self.reputation.of(peer).score
-            guests.append(Guest(peer, is_chosen, int(peer in used), self.now - age, opinion.weight, score))
+            guests.append(
+                EvictionCandidate(peer, is_chosen, int(peer in used), self.now - age, opinion.weight, score)
+            )
         by_id = {guest.endpoint_id: guest for guest in guests}
-        leaving = who_goes(guests, len(PEERS), self.now, for_us=False)
+        leaving = choose_eviction(guests, len(PEERS), self.now, for_us=False)
         if leaving:
             assert not by_id[leaving].is_chosen
             assert not by_id[leaving].topics
             assert self.now >= by_id[leaving].since + GRACE_S
-        for_us = who_goes(guests, len(PEERS), self.now, for_us=True)
-        is_ours_taken = any(guest.is_chosen for guest in guests)  # of six places one is ours
+        for_us = choose_eviction(guests, len(PEERS), self.now, for_us=True)
+        is_ours_taken = any(guest.is_chosen for guest in guests)  # one of six slots is for our dials
         assert for_us or is_ours_taken
         assert for_us is None or not by_id[for_us].is_chosen
 

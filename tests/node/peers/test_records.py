@@ -1,4 +1,4 @@
-"""Whose record goes when there are too many."""
+"""Eviction of peer records when there are too many."""
 
 from __future__ import annotations
 

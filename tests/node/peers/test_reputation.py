@@ -1,4 +1,4 @@
-"""What a peer's conduct leads to, with whole nodes on the virtual clock."""
+"""Consequences of a peer's behaviour, with complete nodes on the virtual clock."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.storage.memory import held_bans, resume_bans
 from kukuri_sidecar.node.topics.gossip_link import MAX_EARLY_FRAMES, GossipLink
-from kukuri_sidecar.node.topics.intake import PORTION, SLACK
+from kukuri_sidecar.node.topics.receive_rate_limit import PORTION, SLACK
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, Fault
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Prune
 from kukuri_sidecar.wire.hashes import message_id
@@ -23,8 +23,8 @@ from sim.nodes import TOPIC, Node, World, simulated_world, until
 
 pytestmark = pytest.mark.anyio
 
-RATE = 50  # messages a second that a peer may send here
-REPAIR_S = 0.25  # what a payload takes that has to be asked for, over a few hops
+RATE = 50  # messages a second that a peer may send in these tests
+REPAIR_S = 0.25  # time to fetch a payload by Graft over a few hops
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def payloads(prefix: bytes, count: int, hops: int) -> list[Gossip]:
 
 
 async def flood(attacker: Node, victim: Node, *, hops: int, seconds: int) -> float:
-    """Send four times the rate that is allowed; return after how many seconds the victim had enough."""
+    """Send four times the allowed rate; return after how many seconds the victim refused the attacker."""
     start = anyio.current_time()
     for tenth in range(10 * seconds):
         attacker.say(victim, *payloads(b"%d" % tenth, 400, hops))
@@ -58,7 +58,7 @@ async def flood(attacker: Node, victim: Node, *, hops: int, seconds: int) -> flo
 
 
 async def test_a_flooder_is_banned_within_ten_seconds(world: World) -> None:
-    """Its connection ends, it cannot come back, the others notice nothing."""
+    """Its connection is closed and new ones are refused; the other members are not affected."""
     victim, honest, attacker = await neighbours(world, 3)
     assert await flood(attacker, victim, hops=0, seconds=20) < 10
     await until(lambda: attacker.peers.connection(victim.id) is None)
@@ -74,7 +74,7 @@ async def test_a_flooder_is_banned_within_ten_seconds(world: World) -> None:
 
 
 async def test_a_flood_does_not_slow_down_what_others_say(world: World) -> None:
-    """T12: at twenty times its rate, until it is banned; every link has the same limit and carries it."""
+    """The flood has twenty times the allowed rate until the ban; the same limit applies to every link."""
     nodes = [await world.node(limits={"messages_per_s_per_peer": RATE}) for _ in range(6)]
     for i, node in enumerate(nodes):
         await node.join(*(other.hint for other in nodes[:i]))
@@ -105,7 +105,7 @@ async def test_a_flood_does_not_slow_down_what_others_say(world: World) -> None:
             attacker.say(honest[0], *payloads(b"%d" % tenth, 2 * RATE, 0))
             await anyio.sleep(0.1)
 
-    await talk(10)  # until the tree is settled
+    await talk(10)  # until the spanning tree is stable
     before = await talk(10)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(shout)
@@ -117,7 +117,10 @@ async def test_a_flood_does_not_slow_down_what_others_say(world: World) -> None:
 
 
 async def test_a_burst_takes_its_time_and_nothing_of_it_is_lost(world: World) -> None:
-    """Two seconds' worth is taken at once, the rest at the peer's rate; a goodbye waits for nothing."""
+    """Two seconds' worth is accepted at once, the rest at the peer's rate.
+
+    Leaving flushes it without delay.
+    """
     victim = await world.node(limits={"messages_per_s_per_peer": RATE})
     burster = await world.node()
     await victim.join()
@@ -135,13 +138,13 @@ async def test_a_burst_takes_its_time_and_nothing_of_it_is_lost(world: World) ->
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 async def test_so_many_frames_wait_for_their_turn(world: World, over: int) -> None:
-    """Tiny ones would take more room than their bytes: beyond the bound the oldest are read at once."""
+    """Tiny frames take more memory than their size: above the limit the oldest are processed at once."""
     victim = await world.node(limits={"messages_per_s_per_peer": RATE})
     burster = await world.node()
     await victim.join()
     await burster.join(victim.hint)
     await until(lambda: victim.neighbors() == 1)
-    await anyio.sleep(5)  # all greetings are over
+    await anyio.sleep(5)  # the initial messages have been exchanged
     at_once, before = 2 * RATE + math.ceil(PORTION * RATE), victim.topics.swarm.counters.frames_in
     burster.say(victim, *[Prune()] * (at_once + MAX_EARLY_FRAMES + over))
     await until(lambda: victim.topics.swarm.counters.frames_in >= before + at_once)
@@ -153,7 +156,7 @@ async def test_so_many_frames_wait_for_their_turn(world: World, over: int) -> No
 async def test_what_a_peer_left_behind_is_read_between_other_work(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Thousands of tiny messages and a goodbye: everything is heard, and nobody waits for all of it."""
+    """Thousands of tiny messages before a goodbye are delivered in portions, without blocking other work."""
     victim = await world.node(limits={"messages_per_s_per_peer": RATE})
     burster = await world.node()
     await victim.join()
@@ -177,7 +180,7 @@ async def test_what_a_peer_left_behind_is_read_between_other_work(
 
 
 async def test_whoever_passes_a_busy_topic_on_is_slowed_down_but_not_banned(world: World) -> None:
-    """Else a flood that comes through honest neighbours would cut us off from all of them."""
+    """Otherwise a flood forwarded by honest neighbors would disconnect us from all of them."""
     victim, _, relay = await neighbours(world, 3)
     assert await flood(relay, victim, hops=3, seconds=20) > 20 - 1e-6
     assert victim.topics.swarm.counters.slowed > 0
@@ -194,7 +197,7 @@ async def test_whoever_announces_what_nobody_has_is_banned(world: World) -> None
 
 
 async def test_behind_a_link_that_loses_a_fifth_everybody_stays_honest(world: World) -> None:
-    """Busy for three minutes: nobody's score falls below zero."""
+    """During three busy minutes no peer's score falls below zero."""
     nodes = await neighbours(world, 6)
     world.net.loss = 0.2
     for second in range(180):
@@ -240,9 +243,9 @@ async def test_a_restart_and_a_wrong_clock_change_nothing_about_a_ban(rng: Rando
 
 
 async def test_the_most_that_a_host_may_publish_is_no_flood(world: World) -> None:
-    """While another member is as busy: nobody is blamed for what the defaults allow."""
+    """Another member publishes as much: no peer is blamed for traffic that the defaults allow."""
     nodes = await neighbours(world, 3)
-    for tenth in range(120):  # a flood of eight seconds is one too many
+    for tenth in range(120):  # a flood would be punished within eight seconds
         for node in nodes[1:]:
             for number in range(100):
                 node.publish(b"%d %d %s" % (tenth, number, node.id))

@@ -1,4 +1,4 @@
-"""The pool and discovery, on the virtual clock: only the id of a peer is known, or its address is stale."""
+"""Pool and discovery on the virtual clock: only a peer's id is known, or its address is stale."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from kukuri_sidecar.errors import NoAddresses
 from kukuri_sidecar.node.discovery.provider import Discovered
-from kukuri_sidecar.node.peers.dialling import HEAD_START_S
+from kukuri_sidecar.node.peers.dial import HEAD_START_S
 from kukuri_sidecar.node.peers.searches import SEARCH_PAUSE_MAX_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -22,7 +22,7 @@ DEAD = HostPort("192.0.2.1", 9)
 
 
 class Finder:
-    """What `Discovery` is to the pool; answers after `takes_s` with what it was told."""
+    """Replaces `Discovery` for the pool; returns the configured addresses after `takes_s`."""
 
     can_find = True
 
@@ -69,7 +69,7 @@ async def seeker(world: World, finder: Finder, **config: object) -> Node:
 
 
 async def test_an_id_is_enough_to_connect(world: World, finder: Finder) -> None:
-    """J3b."""
+    """The address comes from discovery."""
     a, b = await seeker(world, finder), await world.node()
     finder.knows[b.id] = (b.endpoint.address,)
     finder.lasts_s = 100
@@ -100,7 +100,7 @@ async def test_an_address_that_answers_needs_no_search(world: World, finder: Fin
 
 
 async def test_a_stale_address_is_helped_by_what_the_search_finds(world: World, finder: Finder) -> None:
-    """J5: the address joins the dial that is under way."""
+    """The found address joins the running dial."""
     a, b = await seeker(world, finder), await world.node()
     finder.knows[b.id] = (b.endpoint.address,)
     start = anyio.current_time()
@@ -122,7 +122,7 @@ async def test_nothing_found_is_said_with_who_was_asked(world: World, finder: Fi
 
 
 async def test_searches_for_somebody_who_is_away_become_rare(world: World, finder: Finder) -> None:
-    """Each asks dozens of strangers, and tells them whom we look for."""
+    """Each search queries dozens of unknown nodes and reveals which peer we look for."""
     a, b = await seeker(world, finder), await world.node()
     await a.join(PeerHint(b.id))
     await anyio.sleep(3600)

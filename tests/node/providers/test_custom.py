@@ -1,4 +1,4 @@
-"""The source ``provider`` in the race: the finds of all, and nobody's trouble is another's."""
+"""The source ``provider`` among others: all finds are used, and one provider's failure affects no other."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import Offline, Refused
-from kukuri_sidecar.node.discovery.custom import Custom
 from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Discovered
+from kukuri_sidecar.node.discovery.provider_source import ProviderSource
 from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.node.events import ProviderAsked
-from kukuri_sidecar.node.providers.desk import PATIENCE_S, Desk
+from kukuri_sidecar.node.providers.registry import PATIENCE_S, ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -31,7 +31,7 @@ def hint(*ports: int, relays: tuple[str, ...] = ()) -> PeerHint:
 class Directory:
     """Answers after ``pause_s``; None: never."""
 
-    def __init__(self, desk: Desk, name: str, pause_s: float | None, *items: PeerHint) -> None:
+    def __init__(self, desk: ProviderRegistry, name: str, pause_s: float | None, *items: PeerHint) -> None:
         self.asked: list[ProviderAsked] = []
         self._desk = desk
         self._pause_s = pause_s
@@ -50,9 +50,11 @@ class Directory:
             self._desk.respond(self.asked[0].request_id, items, failure=self.failure)
 
 
-async def finds(desk: Desk, *directories: Directory) -> tuple[list[tuple[float, Discovered]], Race]:
+async def finds(
+    desk: ProviderRegistry, *directories: Directory
+) -> tuple[list[tuple[float, Discovered]], Race]:
     got: list[tuple[float, Discovered]] = []
-    race = Race(PEER, [Custom(desk, US)])
+    race = Race(PEER, [ProviderSource(desk, US)])
     start = anyio.current_time()
     async with anyio.create_task_group() as tasks:
         for directory in directories:
@@ -62,7 +64,7 @@ async def finds(desk: Desk, *directories: Directory) -> tuple[list[tuple[float, 
 
 
 async def test_what_one_knows_is_there_at_once_and_the_others_add_to_it() -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     quick, slow = Directory(desk, "quick", 1, hint(1)), Directory(desk, "slow", 2, hint(2, 1))
     hangs = Directory(desk, "hangs", None)
     got, race = await finds(desk, quick, slow, hangs)
@@ -73,7 +75,7 @@ async def test_what_one_knows_is_there_at_once_and_the_others_add_to_it() -> Non
 
 
 async def test_nobody_fills_the_room_of_the_others() -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     greedy = Directory(desk, "greedy", 1, *(hint(port) for port in range(10, 60)))
     got, _ = await finds(desk, greedy, Directory(desk, "modest", 2, hint(1, 2)))
     ports = [address.port for address in got[-1][1].addresses]
@@ -83,7 +85,7 @@ async def test_nobody_fills_the_room_of_the_others() -> None:
 
 @pytest.mark.parametrize(("pause_s", "kind"), [(None, "dial_timeout"), (1, "no_addresses")])
 async def test_the_error_of_the_source(pause_s: float | None, kind: str) -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     start = anyio.current_time()
     got, race = await finds(desk, Directory(desk, "a", pause_s))
     assert (got, race.errors) == ([], {"provider": kind})
@@ -91,31 +93,31 @@ async def test_the_error_of_the_source(pause_s: float | None, kind: str) -> None
 
 
 async def test_our_ticket_is_kept_by_whoever_can() -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     keeps, fails = Directory(desk, "keeps", 1), Directory(desk, "fails", 0)
     fails.failure = Refused("the disk is full")
     async with anyio.create_task_group() as tasks:
         for directory in (keeps, fails):
             tasks.start_soon(directory.serve)
-        assert await Custom(desk, US).publish(EndpointData((HERE,))) == 1
+        assert await ProviderSource(desk, US).publish(EndpointData((HERE,))) == 1
     assert keeps.asked[0].endpoint_id == US
     assert decode_ticket(keeps.asked[0].ticket or "") == (US, (HERE,), ())
 
 
 async def test_kept_by_nobody_is_no_success() -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     with pytest.raises(Offline):
-        await Custom(desk, US).publish(EndpointData((HERE,)))
+        await ProviderSource(desk, US).publish(EndpointData((HERE,)))
     fails = Directory(desk, "fails", 0)
     fails.failure = Refused("the disk is full")
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(fails.serve)
         with pytest.raises(Refused, match="full"):
-            await Custom(desk, US).publish(EndpointData((HERE,)))
+            await ProviderSource(desk, US).publish(EndpointData((HERE,)))
 
 
 async def test_the_end_of_the_race_ends_the_question() -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     hangs = Directory(desk, "hangs", None)
     with suppress(TimeoutError), anyio.fail_after(1):
         await finds(desk, hangs)

@@ -1,4 +1,4 @@
-"""A plugin as people install it: a package of its own, by pip, found by two real sidecars."""
+"""A plugin package installed by pip and found by two real sidecars."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ def anyio_backend() -> str:
 
 
 def install(site: Path, work: Path) -> None:
-    """Build and install without any network; the build leaves files beside its source, so it gets a copy."""
+    """Build and install without a network.
+
+    Builds a copy, because the build leaves files beside its source.
+    """
     for file in PACKAGE.iterdir():
         (work / file.name).write_bytes(file.read_bytes())
     options = ["--quiet", "--no-index", "--no-deps", "--no-build-isolation", "--disable-pip-version-check"]

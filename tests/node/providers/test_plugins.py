@@ -1,4 +1,4 @@
-"""Plugins in loops of their own: real threads, and plugins as bad as they come."""
+"""Plugins in event loops of their own, with real threads, including badly behaved ones."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ import anyio
 import pytest
 from anyio.lowlevel import checkpoint
 
-from kukuri_sidecar.node.discovery.custom import Custom
 from kukuri_sidecar.node.discovery.provider import Discovered
+from kukuri_sidecar.node.discovery.provider_source import ProviderSource
 from kukuri_sidecar.node.providers import plugins
-from kukuri_sidecar.node.providers.desk import MAX_ANSWERS, Answer, Desk
 from kukuri_sidecar.node.providers.plugins import Plugin
+from kukuri_sidecar.node.providers.registry import MAX_ANSWERS, ProviderAnswer, ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -45,7 +45,7 @@ class Entry:
 
 
 class Good:
-    """Keeps something that belongs to one event loop, as HTTP clients do."""
+    """Keeps an object that belongs to one event loop, as HTTP clients do."""
 
     name = "good"
 
@@ -65,8 +65,8 @@ class Good:
 
 
 @asynccontextmanager
-async def plugin(factory: Factory) -> AsyncIterator[Desk]:
-    desk = Desk()
+async def plugin(factory: Factory) -> AsyncIterator[ProviderRegistry]:
+    desk = ProviderRegistry()
     async with anyio.create_task_group() as tasks:
         change = desk.next_change
         tasks.start_soon(Plugin(Entry(factory), desk, US).run)
@@ -76,7 +76,7 @@ async def plugin(factory: Factory) -> AsyncIterator[Desk]:
         tasks.cancel_scope.cancel()
 
 
-async def answers(desk: Desk) -> list[Answer]:
+async def answers(desk: ProviderRegistry) -> list[ProviderAnswer]:
     return [one async for one in desk.ask("resolve", PEER)]
 
 
@@ -85,16 +85,16 @@ async def test_a_plugin_finds_and_keeps() -> None:
     async with plugin(lambda _: good) as desk:
         for _ in range(2):
             assert await answers(desk) == [
-                Answer("python:ours", (PeerHint(PEER, (HostPort(*HERE),)),), is_last=False),
-                Answer(
+                ProviderAnswer("python:ours", (PeerHint(PEER, (HostPort(*HERE),)),), is_last=False),
+                ProviderAnswer(
                     "python:ours",
                     (PeerHint(PEER, (HostPort(*HERE), HostPort("::1", 1)), ("https://r.example/",)),),
                     is_last=False,
                 ),
-                Answer("python:ours"),
+                ProviderAnswer("python:ours"),
             ]
-        assert await Custom(desk, US).publish(EndpointData((HERE,))) == 1
-        assert await Custom(desk, US).publish(EndpointData()) == 1
+        assert await ProviderSource(desk, US).publish(EndpointData((HERE,))) == 1
+        assert await ProviderSource(desk, US).publish(EndpointData()) == 1
         assert good.kept == [EndpointData((HERE,)), EndpointData()]
 
 
@@ -159,7 +159,7 @@ def not_there(_: EndpointId) -> None:
 async def test_a_plugin_that_cannot_be_loaded_is_left_out(
     factory: Factory, caplog: pytest.LogCaptureFixture
 ) -> None:
-    desk = Desk()
+    desk = ProviderRegistry()
     with anyio.fail_after(10):
         await Plugin(Entry(factory), desk, US).run()
     assert desk.names("resolve") == ()
@@ -168,7 +168,7 @@ async def test_a_plugin_that_cannot_be_loaded_is_left_out(
 
 @pytest.fixture
 def blocked() -> Iterator[threading.Event]:
-    """What a plugin blocks on; set in the end, so that its thread does not outlive the tests."""
+    """An event on which a plugin blocks; set at the end, so that its thread does not outlive the tests."""
     event = threading.Event()
     yield event
     event.set()
@@ -183,7 +183,7 @@ async def test_a_plugin_that_blocks_its_thread_is_late_and_asked_no_more(
             yield Discovered(endpoint_id, (), (), "")
 
     monkeypatch.setattr(plugins, "MAX_UNHEARD", 2)
-    monkeypatch.setattr("kukuri_sidecar.node.providers.desk.PATIENCE_S", 0.2)
+    monkeypatch.setattr("kukuri_sidecar.node.providers.registry.PATIENCE_S", 0.2)
     async with plugin(Blocks) as desk:
         ends = [(await answers(desk))[-1].failure for _ in range(4)]
         assert [end and end.kind for end in ends] == ["dial_timeout"] * 3 + ["offline"]

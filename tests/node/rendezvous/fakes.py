@@ -1,4 +1,4 @@
-"""What rendezvous sees of the rest: a DHT that keeps records as long as real ones do, a pool, a topic."""
+"""Stand-ins for rendezvous tests: a DHT that expires announcements as real ones do, a pool, a topic."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TOPIC = TopicId(b"t" * 32)
 
 
 class Network:
-    """Where the records are: address by key, each for half an hour."""
+    """The stored announcements: addresses by key, each for half an hour."""
 
     def __init__(self) -> None:
         self.is_reachable = True
@@ -40,7 +40,7 @@ class Network:
 
 
 class FakeDht:
-    """The DHT service as one member at ``address`` uses it."""
+    """The DHT service as the member at ``address`` sees it."""
 
     def __init__(self, network: Network, address: SocketAddr) -> None:
         self.commands: list[Command] = []
@@ -77,7 +77,7 @@ class FakeDht:
 
 
 class FakePeers:
-    """A pool: ``members`` answer a dial at once, everybody else never."""
+    """A connection pool: ``members`` answer a dial at once, other addresses never."""
 
     def __init__(self, members: dict[SocketAddr, EndpointId] | None = None) -> None:
         self.members = members or {}
@@ -113,7 +113,7 @@ class FakePeers:
 
 
 class FakeTopic:
-    """What the topics service hears."""
+    """Records the calls to the topics service."""
 
     def __init__(self) -> None:
         self.members: list[EndpointId] = []

@@ -1,4 +1,4 @@
-"""`kukuri-sidecar serve dht` as a process: one node, a network, and how it ends."""
+"""`kukuri-sidecar serve dht` as a process: a single node, a network, and its exit."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from peers.sidecar import ROOT, command
 
 pytestmark = pytest.mark.anyio
 
-END_S = 1.5  # api.md section 3
+END_S = 1.5  # a sidecar must exit within this time
 ANSWER_S = 5.0
-SILENCE_S = 0.5  # a node on loopback answers within a few milliseconds, in this test after 100
+SILENCE_S = 0.5  # a node on loopback answers within a few milliseconds, in this test after 100 ms
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def anyio_backend() -> str:
 
 
 def ask(address: str | SocketAddr, args: Args, timeout_s: float = ANSWER_S) -> Response | None:
-    """Send one question, return the answer; None when there is none."""
+    """Send one query and return the answer; None on timeout."""
     to = SocketAddr.parse(address) if isinstance(address, str) else address
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.settimeout(timeout_s)
@@ -77,13 +77,13 @@ async def test_it_ends_when_it_shall(how: str) -> None:
 async def test_a_second_node_joins_the_first() -> None:
     async with dht_server() as first, dht_server("--bootstrap", *first.addresses) as second:
         answer = None
-        while not answer or not answer.nodes:  # nothing tells when it has joined
+        while not answer or not answer.nodes:  # no event reports that it has joined
             answer = ask(second.addresses[0], FindNode(Target(bytes(20))))
         assert [str(node.addr) for node in answer.nodes] == first.addresses
 
 
 async def test_a_network_is_connected_late_and_partly_dead() -> None:
-    """The dead are still named by the living, as in the real network."""
+    """Live nodes still return the dead ones, as in the real network."""
     async with dht_server("--nodes", "24", "--dead", "0.5", "--delay-ms", "100") as dht:
         assert len(dht.addresses) == 8
         start = time.monotonic()

@@ -1,4 +1,4 @@
-"""`serve relay`: what it answers besides QUIC's datagrams, and its limits."""
+"""`serve relay`: its other responses besides forwarding QUIC datagrams, and its limits."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def test_frames_have_a_most(size: int) -> None:
 
 
 async def test_who_sends_too_much_is_read_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A second's worth passes at once; what goes beyond has to wait, and is not lost."""
+    """One second's worth passes at once; the rest is delayed, but not lost."""
     waited = []
     sleep = anyio.sleep
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from kukuri_sidecar.errors import IdentityCorrupt, StorageError
 from kukuri_sidecar.node.storage.identity import (
     IDENTITY_FILE,
-    Search,
+    KeySearch,
     _IdentityFile,
     choose,
     from_profile,
@@ -43,7 +43,7 @@ def file(profile: Profile) -> Path:
 
 
 def _assert_no_secret(error: BaseException) -> None:
-    """Nothing that a log or a host could show of the error quotes the secret."""
+    """Assert that nothing a log or a host could show of the error contains the secret."""
     assert error.__cause__ is None
     assert error.__context__ is None
     shown = f"{error} {error!r} {vars(error)} {''.join(traceback.format_exception(error))}"
@@ -52,7 +52,7 @@ def _assert_no_secret(error: BaseException) -> None:
 
 
 def _refusal(profile: Profile) -> IdentityCorrupt:
-    """Load; the file must be refused and stay as it is, to the byte, the mode and the inode."""
+    """Load; the file must be refused and stay unchanged: bytes, mode and inode."""
     before = (profile.path / IDENTITY_FILE).read_bytes(), (profile.path / IDENTITY_FILE).stat()
     with pytest.raises(IdentityCorrupt) as caught:
         from_profile(profile)
@@ -67,7 +67,7 @@ def _refusal(profile: Profile) -> IdentityCorrupt:
     return caught.value
 
 
-# --- first start and the next ones ---------------------------------------------------------------------
+# --- first start and later ones -----------------------------------------------------------------------------
 
 
 def test_the_first_start_creates_the_key_and_the_next_loads_it(profile: Profile, file: Path) -> None:
@@ -97,7 +97,7 @@ def test_the_file_is_ours_alone_whatever_the_umask(tmp_path: Path) -> None:
 def test_a_key_that_could_not_be_written_is_not_used(
     profile: Profile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else this run would be an endpoint that the next start cannot be."""
+    """Otherwise the next start would have another identity."""
 
     def fail(*_: object) -> None:
         raise OSError(28, "No space left on device")
@@ -115,7 +115,7 @@ def test_keys_are_fresh(profile: Profile) -> None:
     assert len(seeds) == 9
 
 
-# --- where the key comes from ---------------------------------------------------------------------------
+# --- source of the key --------------------------------------------------------------------------------------
 
 
 def test_the_hosts_key_wins_and_is_not_written(profile: Profile, file: Path) -> None:
@@ -139,7 +139,7 @@ def test_the_hosts_key_does_not_need_a_sound_file(profile: Profile, file: Path) 
     assert file.read_bytes() == b"damaged"
 
 
-# --- what is refused, and left as it is ----------------------------------------------------------------
+# --- refused files, which stay unchanged --------------------------------------------------------------------
 
 DAMAGED = {
     "empty": b"",
@@ -168,7 +168,7 @@ def test_a_damaged_file_is_refused(profile: Profile, data: bytes) -> None:
 
 
 def test_what_a_newer_version_wrote_beside_it_stays(profile: Profile) -> None:
-    """J16: it is no damage, and a new key is put beside it."""
+    """Fields of a newer version are not damage, and a new key keeps them."""
     more = b'{"version":1,"secret_key_hex":"%b","later":{"a":[1]}}' % SECRET.encode()
     profile.write(IDENTITY_FILE, more)
     assert from_profile(profile)[0].seed == SEED
@@ -179,8 +179,8 @@ def test_what_a_newer_version_wrote_beside_it_stays(profile: Profile) -> None:
 
 
 def test_a_key_with_a_proof_of_work_is_found_or_the_search_ends() -> None:
-    assert proof_bits(Search(8).run().endpoint_id) >= 8
-    search = Search(200)
+    assert proof_bits(KeySearch(8).run().endpoint_id) >= 8
+    search = KeySearch(200)
     search.is_over = True
     search.run()
 
@@ -188,7 +188,7 @@ def test_a_key_with_a_proof_of_work_is_found_or_the_search_ends() -> None:
 @pytest.mark.parametrize("version", [-1, 0, 2, 2**62])
 @pytest.mark.parametrize("more", [b"", b',"later":{"a":[1]}'])
 def test_another_version_is_refused_as_such(profile: Profile, version: int, more: bytes) -> None:
-    """Not as damage: the advice to move it away would cost the user the identity of a newer release."""
+    """It must not be reported as damaged: the user would then move away the identity of a newer release."""
     profile.write(IDENTITY_FILE, b'{"version":%d,"secret_key_hex":"%b"%b}' % (version, SECRET.encode(), more))
     assert _refusal(profile).message == f"identity.json has version {version}; this release reads only 1"
 
@@ -235,7 +235,7 @@ def test_a_file_of_another_user_is_refused(
 def test_the_file_that_is_judged_is_the_file_that_was_read(
     profile: Profile, file: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """A swap between reading and judging must not lend an over-readable file the mode of another."""
+    """If the file is replaced between check and read, the mode of one must not be accepted for the other."""
     profile.write(IDENTITY_FILE, GOOD)
     file.chmod(0o644)
     original = os.fstat
@@ -282,7 +282,7 @@ def test_a_file_that_we_cannot_read_is_never_replaced(
     assert file.read_bytes() == GOOD
 
 
-# --- the secret stays one ------------------------------------------------------------------------------
+# --- the secret stays secret --------------------------------------------------------------------------------
 
 
 def test_no_text_shows_the_secret() -> None:

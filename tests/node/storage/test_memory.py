@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+import json
 import logging
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,10 +14,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.opening import NodeOptions
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
 from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.memory import (
     MAX_MEMBERS_PER_TOPIC,
     MAX_PEER_AGE_MS,
@@ -71,7 +74,7 @@ def load(profile: Profile) -> tuple[list[RememberedTopic], list[RememberedPeer],
     return memory.topics(), memory.peers(NOW_MS), memory.warnings
 
 
-# --- round trips -----------------------------------------------------------------------------------------
+# --- round trips --------------------------------------------------------------------------------------------
 
 
 def test_a_new_profile_remembers_nothing_and_complains_of_nothing(profile: Profile) -> None:
@@ -108,11 +111,22 @@ def test_the_newest_records_seen_are_there_after_a_restart(profile: Profile) -> 
 def test_a_secret_is_for_its_owner_only(profile: Profile) -> None:
     plan = RememberedPlan.of(Plan(("announce",), b"shared secret"))
     Memory(profile).save_topics([topic(1, rendezvous=plan)])
-    assert (profile.path / TOPICS_FILE).stat().st_mode & 0o777 == 0o600
+    if sys.platform != "win32":  # ``test_windows`` checks it there
+        assert (profile.path / TOPICS_FILE).stat().st_mode & 0o777 == 0o600
     assert "shared" not in repr(plan) + repr(plan.plan)
     (kept,) = Memory(profile).topics()
     assert kept.rendezvous is not None
     assert kept.rendezvous.plan == Plan(("announce",), b"shared secret")
+
+
+def test_all_three_schemes_are_remembered_so_that_older_programs_can_read_them(profile: Profile) -> None:
+    """Older versions wrote entries with three ``schemes``, but dropped every topic when they read one."""
+    every: list[Scheme] = ["announce", "tracker", "provider"]
+    plan = RememberedPlan.of(Plan(tuple(every)))
+    assert len(plan.schemes) == 2
+    Memory(profile).save_topics([topic(1, rendezvous=plan), topic(2, rendezvous=RememberedPlan(every))])
+    plans = [one.rendezvous.plan for one in Memory(profile).topics() if one.rendezvous]
+    assert plans == [Plan(tuple(every))] * 2
 
 
 @pytest.mark.parametrize(("size", "is_kept"), [(0, False), (1, True), (256, True), (257, False)])
@@ -136,7 +150,7 @@ topics_ = st.builds(
     name=st.none() | st.text(max_size=256),
     mode=st.sampled_from(Mode),
     max_message_bytes=st.integers(512, 1_048_576),
-    members=st.lists(hexes, max_size=MAX_MEMBERS_PER_TOPIC),
+    members=st.lists(hexes, max_size=MAX_MEMBERS_PER_TOPIC, unique=True),
     rendezvous=st.none()
     | st.builds(
         RememberedPlan,
@@ -155,7 +169,8 @@ peers_ = st.builds(
 )
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=30)  # each one syncs
+# Each example calls fsync.
+@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=30)
 @given(
     topics=st.lists(topics_, max_size=5, unique_by=lambda one: one.topic_id),
     peers=st.lists(peers_, max_size=5, unique_by=lambda one: one.endpoint_id),
@@ -168,7 +183,7 @@ def test_round_trip(profile: Profile, topics: list[RememberedTopic], peers: list
 
 
 def test_what_only_a_later_version_knows_stays(profile: Profile) -> None:
-    """J16: beside the lists, in an entry and inside it; of an entry that goes it goes too."""
+    """Unknown fields are kept beside the lists and inside entries; they disappear with their entry."""
     topics = [topic(1, rendezvous=RememberedPlan(["announce"])), topic(2)]
     content = msgspec.to_builtins({"version": 1, "topics": topics, "later": {"x": 1}})
     content["topics"][0]["later"] = [1]
@@ -198,7 +213,7 @@ def test_opinions_are_there_after_a_restart(profile: Profile) -> None:
     assert len(memory.warnings) == 1
 
 
-# --- damage ----------------------------------------------------------------------------------------------
+# --- damage -------------------------------------------------------------------------------------------------
 
 GOOD_TOPIC, GOOD_PEER = msgspec.to_builtins(topic(1)), msgspec.to_builtins(peer(1))
 
@@ -221,15 +236,14 @@ ANY_FILE = [
     b'{"version":1}',
     b'{"version":"1","topics":[],"peers":[]}',
     b'{"version":1,"topics":{},"peers":{}}',
-    b'{"version":1,"topics":[1],"peers":[1]}',
     b'{"version":1,"topics":[],"peers":[]} trailing',
     b'{"version":2,"topics":[],"peers":[]}',
     b'{"version":1,"topics":[],"peers":[],"more":' + b"[" * 100_000 + b"]" * 100_000 + b"}",
     b" " * (MAX_FILE_BYTES + 1),
 ]
-DAMAGED = [
-    *((name, content) for name in FILES for content in ANY_FILE),
+DAMAGED_ENTRIES = [
     (TOPICS_FILE, topics_file(topic_id="xy" * 32)),
+    (TOPICS_FILE, topics_file(topic_id="ab" * 32 + "\n")),
     (TOPICS_FILE, topics_file(topic_id="ab")),
     (TOPICS_FILE, topics_file(topic_id="")),
     (TOPICS_FILE, topics_file(topic_id=None)),
@@ -239,7 +253,6 @@ DAMAGED = [
     (TOPICS_FILE, topics_file(max_message_bytes=511)),
     (TOPICS_FILE, topics_file(max_message_bytes=1_048_577)),
     (TOPICS_FILE, topics_file(max_message_bytes=10**400)),
-    (TOPICS_FILE, topics_file(members=["ab"])),
     (TOPICS_FILE, topics_file(members="ab" * 32)),
     (PEERS_FILE, peers_file(endpoint_id=GOOD_PEER["endpoint_id"], host="192.0.2.9:1")),
     (PEERS_FILE, peers_file(endpoint_id="ab")),
@@ -255,40 +268,80 @@ DAMAGED = [
 ]
 
 
-@pytest.mark.parametrize(("name", "content"), DAMAGED, ids=[str(n) for n in range(len(DAMAGED))])
+@pytest.mark.parametrize("content", ANY_FILE, ids=range(len(ANY_FILE)))
+@pytest.mark.parametrize("name", FILES)
 def test_a_damaged_file_is_kept_aside_with_a_warning_and_a_new_one_is_begun(
-    profile: Profile, name: str, content: object
+    profile: Profile, name: str, content: bytes
 ) -> None:
     other = FILES[FILES.index(name) - 1]
     write(profile, other, topics_file() if other == TOPICS_FILE else peers_file())
-    if isinstance(content, dict) and 10**400 in content.get("topics", content.get("peers"))[1].values():
-        data = write(profile, name, str(content).replace("'", '"').encode())
-    else:
-        data = write(profile, name, content)
+    write(profile, name, content)
     topics, peers, warnings = load(profile)
     assert (len(topics), len(peers)) == ((0, 2) if name == TOPICS_FILE else (2, 0)), "the other file is fine"
     assert len(warnings) == 1
     assert name in warnings[0]
     assert "corrupt" in warnings[0]
     assert not (profile.path / name).exists()
-    assert (profile.path / f"{name}.corrupt").read_bytes() == data
+    assert (profile.path / f"{name}.corrupt").read_bytes() == content
     memory = Memory(profile)
     memory.save_topics([topic(9)])
     memory.save_peers([peer(9)])
     assert load(profile) == ([topic(9)], [peer(9)], [])
 
 
+@pytest.mark.parametrize(("name", "content"), DAMAGED_ENTRIES, ids=range(len(DAMAGED_ENTRIES)))
+def test_a_damaged_entry_costs_itself_only(
+    profile: Profile, caplog: pytest.LogCaptureFixture, name: str, content: dict[str, Any]
+) -> None:
+    data = write(profile, name, json.dumps(content).encode())  # msgspec cannot encode a number of 400 digits
+    memory = Memory(profile)
+    with caplog.at_level(logging.WARNING):
+        entries = memory.topics() if name == TOPICS_FILE else memory.peers(NOW_MS)
+    assert entries == ([topic(1)] if name == TOPICS_FILE else [peer(1)])
+    assert memory.warnings == caplog.messages
+    assert len(memory.warnings) == 1
+    assert name in memory.warnings[0]
+    assert (profile.path / name).read_bytes() == data, "reading writes nothing"
+    memory.save_topics([topic(1)])
+    memory.save_peers([peer(1)])
+    assert (profile.path / f"{name}.corrupt").read_bytes() == data
+    assert load(profile) == ([topic(1)], [peer(1)], [])
+
+
+def test_a_damaged_member_does_not_cost_its_topic(profile: Profile) -> None:
+    members = ["ab" * 32, 7, "ab", "cd" * 32]
+    write(profile, TOPICS_FILE, topics_file(members=members))
+    topics, _, warnings = load(profile)
+    assert [one.members for one in topics] == [["ab" * 32], ["ab" * 32, "cd" * 32]]
+    assert len(warnings) == 1
+
+
+def test_nothing_is_written_over_damaged_entries_before_there_is_a_copy(profile: Profile) -> None:
+    data = write(profile, TOPICS_FILE, topics_file(mode="sealed"))
+    memory = Memory(profile)
+    topics = memory.topics()
+    (profile.path / f"{TOPICS_FILE}.corrupt").mkdir()
+    with pytest.raises(StorageError):
+        memory.save_topics(topics)
+    assert (profile.path / TOPICS_FILE).read_bytes() == data
+    (profile.path / f"{TOPICS_FILE}.corrupt").rmdir()
+    memory.save_topics(topics)
+    assert (profile.path / f"{TOPICS_FILE}.corrupt").read_bytes() == data
+
+
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(name=st.sampled_from(FILES), data=st.data())
 def test_no_bytes_stop_the_start(profile: Profile, name: str, data: st.DataObject) -> None:
-    """Whatever became of a file: it is read, or it is put aside."""
+    """The readable part of a damaged file is used, or the file is moved aside."""
     whole = msgspec.json.encode(topics_file() if name == TOPICS_FILE else peers_file())
     at = data.draw(st.integers(0, len(whole)))
     damage = data.draw(st.binary(max_size=4))
+    for other in FILES:  # of the previous example
+        (profile.path / other).unlink(missing_ok=True)
     write(profile, name, whole[:at] + damage + whole[at + data.draw(st.integers(0, 4)) :])
     topics, peers, warnings = load(profile)
     assert len(warnings) <= 1
-    assert bool(warnings) is not (profile.path / name).exists()
+    assert warnings or (profile.path / name).exists()
     assert all(one.id and one.member_ids is not None for one in topics)
     assert all(one.id and one.place for one in peers)
 
@@ -313,7 +366,7 @@ def test_a_damaged_file_that_cannot_be_moved_is_told_and_not_fatal(profile: Prof
     assert name in warnings[0]
 
 
-# --- age and bounds --------------------------------------------------------------------------------------
+# --- age and limits -----------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -324,7 +377,7 @@ def test_a_damaged_file_that_cannot_be_moved_is_told_and_not_fatal(profile: Prof
         (MAX_PEER_AGE_MS + 1, False),
         (0, True),
         (-1, True),
-        (-10 * MAX_PEER_AGE_MS, True),  # our clock is behind, as without a battery: no reason to forget all
+        (-10 * MAX_PEER_AGE_MS, True),  # a wrong clock is no reason to forget all
     ],
 )
 def test_peers_are_remembered_for_30_days(profile: Profile, age_ms: int, is_kept: bool) -> None:
@@ -337,7 +390,7 @@ def test_peers_are_remembered_for_30_days(profile: Profile, age_ms: int, is_kept
 
 @pytest.mark.parametrize("count", [MAX_PEERS - 1, MAX_PEERS, MAX_PEERS + 1])
 def test_as_many_peers_as_allowed_and_the_latest_of_them(profile: Profile, count: int) -> None:
-    """The address book lists the least recently mentioned first: those are left out."""
+    """The address book lists the least recently mentioned peers first: those are left out."""
     peers = [peer(number) for number in range(count)]
     expected = peers[-MAX_PEERS:]
     Memory(profile).save_peers(peers)
@@ -375,7 +428,7 @@ def test_the_largest_memory_fits_its_files(profile: Profile) -> None:
     assert load(profile) == (topics, peers, [])
 
 
-# --- saving ----------------------------------------------------------------------------------------------
+# --- saving -------------------------------------------------------------------------------------------------
 
 
 def test_nothing_is_written_without_a_change(profile: Profile, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -406,7 +459,7 @@ def test_a_write_that_failed_is_tried_again(profile: Profile, monkeypatch: pytes
 
 
 class Kept:
-    """What a node remembers at the moment, for a Keeper."""
+    """The current state of a node, as a Keeper saves it."""
 
     def __init__(self, profile: Profile) -> None:
         self.topics: list[RememberedTopic] = []
@@ -471,7 +524,7 @@ class TestKeeper:
 
 
 class TestNode:
-    """The whole node, with real files and sockets."""
+    """A complete node with real files and sockets."""
 
     @pytest.fixture
     def anyio_backend(self) -> str:

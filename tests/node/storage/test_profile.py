@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import errno
 import os
-import signal
 import stat
 import subprocess
 import sys
@@ -43,7 +42,7 @@ def profile(folder: Path) -> Iterator[Profile]:
 
 @pytest.fixture(autouse=True)
 def no_descriptor_leaks() -> Iterator[None]:
-    """Every way out closes what it opened."""
+    """Every exit path closes the descriptors it opened."""
     before = _next_descriptor()
     yield
     assert _next_descriptor() == before
@@ -60,7 +59,7 @@ def _mode(path: Path) -> int:
 
 
 def _child(script: str, *arguments: object) -> subprocess.Popen[str]:
-    """Run ``script`` in a real process of its own."""
+    """Run ``script`` in a separate process."""
     return subprocess.Popen(
         [sys.executable, "-c", textwrap.dedent(script), *map(str, arguments)],
         env={**os.environ, "PYTHONPATH": str(SOURCE)},
@@ -81,7 +80,7 @@ HOLD = """
 """
 
 
-# --- one owner -----------------------------------------------------------------------------------------
+# --- one owner ----------------------------------------------------------------------------------------------
 
 
 def _holder(folder: Path) -> subprocess.Popen[str]:
@@ -102,10 +101,9 @@ def test_a_profile_held_by_another_process_is_in_use(folder: Path) -> None:
     Profile.open(folder).close()
 
 
-@posix
 def test_the_lock_ends_with_a_killed_owner(folder: Path) -> None:
     with _holder(folder) as child:
-        child.send_signal(signal.SIGKILL)
+        child.kill()
         child.wait()
         Profile.open(folder).close()
 
@@ -120,7 +118,7 @@ def test_closing_gives_the_profile_free_and_is_harmless_twice(folder: Path) -> N
     first = Profile.open(folder)
     first.close()
     second = Profile.open(folder)
-    first.close()  # must not close a descriptor that is somebody else's by now
+    first.close()  # its descriptor may already belong to another file
     with pytest.raises(ProfileInUse):
         Profile.open(folder)
     second.close()
@@ -170,11 +168,11 @@ def test_a_disk_that_refuses_the_lock_is_named_and_holds_nothing(
             Profile.open(folder)
     assert caught.value.details == {"operation": "open"}
     assert os.strerror(code) in caught.value.message
-    assert str(folder) not in caught.value.message  # texts end in reports that people paste
+    assert str(folder) not in caught.value.message  # users paste error messages into public reports
     Profile.open(folder).close()
 
 
-# --- closed to others ----------------------------------------------------------------------------------
+# --- access by other users ----------------------------------------------------------------------------------
 
 
 @posix
@@ -203,7 +201,7 @@ def test_an_open_folder_is_closed_to_others(folder: Path, mode: int) -> None:
 
 @posix
 def test_a_shared_folder_is_refused_and_left_alone(folder: Path) -> None:
-    """As /tmp would be: closing it to others would harm the machine."""
+    """Changing the mode of a folder like /tmp would break the machine."""
     folder.mkdir()
     folder.chmod(0o1777)
     with pytest.raises(StorageError, match="not a folder of ours alone"):
@@ -228,7 +226,7 @@ def test_a_write_closes_a_file_that_was_open_to_others(profile: Profile, folder:
     assert _mode(folder / "file") == 0o600
 
 
-# --- nothing outside the folder is touched -------------------------------------------------------------
+# --- nothing outside the folder is changed ------------------------------------------------------------------
 
 
 @posix
@@ -263,7 +261,7 @@ def test_a_lock_that_is_a_link_is_refused(folder: Path, tmp_path: Path) -> None:
 
 @posix
 def test_the_folder_itself_may_be_a_link(folder: Path, tmp_path: Path) -> None:
-    """People move their data to other disks; what counts is the folder behind the link."""
+    """Users move their data to other disks; the checks apply to the link's target."""
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir(mode=0o700)
     folder.symlink_to(elsewhere)
@@ -296,7 +294,7 @@ def test_a_folder_that_cannot_be_one_is_a_storage_error(tmp_path: Path) -> None:
         caught.value.message.encode()
 
 
-# --- files ---------------------------------------------------------------------------------------------
+# --- files --------------------------------------------------------------------------------------------------
 
 
 def test_an_absent_file_is_none(profile: Profile) -> None:
@@ -319,7 +317,7 @@ def test_a_file_has_a_most(profile: Profile, folder: Path) -> None:
         profile.write("file", bytes(size))
         assert len(profile.read("file") or b"") == size
     with pytest.raises(StorageError) as caught:
-        profile.write("file", bytes(MAX_FILE_BYTES + 1))  # it could never be read again
+        profile.write("file", bytes(MAX_FILE_BYTES + 1))  # a larger file could never be read again
     assert caught.value.details == {"operation": "write"}
     assert len(profile.read("file") or b"") == MAX_FILE_BYTES
     with (folder / "file").open("ab") as file:
@@ -350,11 +348,52 @@ def test_a_damaged_file_is_moved_aside(profile: Profile, folder: Path) -> None:
     assert caught.value.details == {"operation": "rename"}
 
 
-# --- crashes and full disks ----------------------------------------------------------------------------
+READER = """
+    import random, sys, time
+    from pathlib import Path
+    file, rng, reads = Path(sys.argv[1]), random.Random(1), 0
+    print("reading", flush=True)
+    data = b""
+    while data[:1] != b"!":
+        time.sleep(rng.random() / 100)
+        try:
+            with file.open("rb") as opened:
+                data = opened.read(50_000)
+                time.sleep(rng.random() / 100)
+                data += opened.read()
+        except OSError:
+            assert sys.platform == "win32"  # it is being replaced
+            continue
+        assert data == data[:1] * 100_000, "half a file"
+        reads += 1
+    print(reads)
+"""
+
+
+def test_a_thousand_files_are_replaced_under_a_reader(profile: Profile, folder: Path) -> None:
+    """Virus scanners and indexers read files this way; on Windows they block the replacement."""
+    contents = [bytes([65 + number % 26]) * 100_000 for number in range(1_000)]
+    profile.write("file", contents[0])
+    with _child(READER, folder / "file") as reader:
+        assert reader.stdout
+        assert reader.stdout.readline() == "reading\n"
+        try:
+            for content in contents:
+                profile.write("file", content)
+            profile.write("file", b"!" * 100_000)
+            output, _ = reader.communicate()
+        finally:
+            reader.kill()
+    assert reader.returncode == 0
+    assert int(output) > 50
+    assert profile.writes == 1_002
+
+
+# --- crashes and full disks ---------------------------------------------------------------------------------
 
 
 def _fail_at(patch: pytest.MonkeyPatch, step: str, code: int) -> None:
-    """Let one step of ``write`` fail: ``fsync 2`` is the folder's."""
+    """Let one step of ``write`` fail; ``fsync 2`` is that of the folder."""
     target, _, call = step.partition(" ")
     original, calls = getattr(os, target), 0
 
@@ -446,7 +485,7 @@ DIE = """
     ],
 )
 def test_a_killed_writer_leaves_the_old_or_the_new(folder: Path, step: str, when: str, survives: str) -> None:
-    """No word of ours runs after the kill: what is left is what the next start finds."""
+    """No cleanup code runs after the kill: the next start finds the files as they are."""
     with_old = Profile.open(folder)
     with_old.write("file", b"old")
     with_old.close()
@@ -455,7 +494,7 @@ def test_a_killed_writer_leaves_the_old_or_the_new(folder: Path, step: str, when
     assert child.returncode == 9
     found = Profile.open(folder)
     assert found.read("file") == (b"old" if survives == "old" else b"new" * 100_000)
-    assert sorted(path.name for path in folder.iterdir()) == ["file", LOCK_FILE]  # no half-written secrets
+    assert sorted(path.name for path in folder.iterdir()) == ["file", LOCK_FILE]  # no partial secrets
     found.close()
 
 
@@ -484,7 +523,7 @@ def test_a_write_that_the_kernel_cuts_short_leaves_the_old(profile: Profile, fol
     assert sorted(path.name for path in folder.iterdir()) == ["file", LOCK_FILE]
 
 
-# --- where it is by default ----------------------------------------------------------------------------
+# --- default location ---------------------------------------------------------------------------------------
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the XDG directories")

@@ -1,4 +1,4 @@
-"""Whatever a host names as its profile folder: that folder and nothing else, or a typed error (L2)."""
+"""For any profile path that a host passes: only that folder is used, or a typed error is raised."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Every file of a profile survives whatever ends the process: kill -9 or a fault at each step of each write.
+"""Every file of a profile survives kill -9 or a fault at each step of each write.
 
-Here are all files together; what one write does alone is in ``test_profile``.
+This file tests all files together; ``test_profile`` tests a single write.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.settings import CONFIG_FILE, Settings
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
 from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.opening import NodeOptions
+from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.memory import (
@@ -56,7 +56,7 @@ KILLED = 9
 
 
 def write_everything(folder: Path, generation: int) -> None:
-    """Do all that a node ever writes, with other content in each generation."""
+    """Write every file that a node can write, with different content in each generation."""
     profile = Profile.open(folder)
     try:
         identity.from_profile(profile)
@@ -102,7 +102,7 @@ def steps(folder: Path) -> int:
 
 
 def watch(patch: pytest.MonkeyPatch, before: Callable[[], None], after: Callable[[], None] = int) -> None:
-    """Call something before and after every system call that a write is made of."""
+    """Call a function before and after every system call of a write."""
     for name in STEPS:
         original = getattr(os, name)
 
@@ -126,7 +126,7 @@ def countdown(number: int, action: Callable[[], None]) -> Callable[[], None]:
 
 
 def test_these_are_all_files_and_each_has_a_version(folder: Path) -> None:
-    """config.json is the user's own text: its fields are the contract's, and unknown ones stay in it."""
+    """config.json is written by the user and has no version; unknown fields stay in it."""
     found = contents(folder)
     assert set(found) == FILES
     assert [name for name, data in found.items() if json.loads(data).get("version") != 1] == [CONFIG_FILE]
@@ -134,7 +134,7 @@ def test_these_are_all_files_and_each_has_a_version(folder: Path) -> None:
 
 
 def test_a_kill_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder: Path) -> None:
-    """The killed process is a fork: not a word of ours runs after it."""
+    """The killed process is a fork, so no cleanup code runs in it."""
     total = steps(tmp_path / "counted")
     assert total > 5 * len(FILES)
     before = contents(folder)
@@ -146,7 +146,7 @@ def test_a_kill_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder:
                 write_everything(folder, 3 + number)
             os._exit(0)
         status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        Profile.open(folder).close()  # the next start tidies up
+        Profile.open(folder).close()  # the next start removes temporary files
         after = contents(folder)
         assert set(after) == FILES
         changed = [name for name in FILES if after[name] != before[name]]
@@ -157,7 +157,7 @@ def test_a_kill_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder:
 
 
 def is_whole(name: str, data: bytes, generation: int) -> bool:
-    """Say whether the content is that of a generation, to its end."""
+    """Say whether the content is complete and belongs to the generation."""
     content = json.loads(data)
     if name == IDENTITY_FILE:
         return set(content) == {"version", "secret_key_hex"} and len(content["secret_key_hex"]) == 64
@@ -167,7 +167,7 @@ def is_whole(name: str, data: bytes, generation: int) -> bool:
 
 
 def test_a_fault_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder: Path) -> None:
-    """A full disk: the step fails, the process lives on and may write again."""
+    """A full disk: the step fails, the process continues and may write again."""
 
     def fail() -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -176,7 +176,7 @@ def test_a_fault_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder
     for number in range(steps(tmp_path / "counted")):
         with pytest.MonkeyPatch.context() as patch:
             watch(patch, countdown(number, fail))
-            with suppress(StorageError):  # anything else is a bug; some steps are only cleaning up
+            with suppress(StorageError):  # any other exception is a bug; faults in cleanup steps are ignored
                 write_everything(folder, 3 + number)
         after = contents(folder)
         assert {name for name in after if not name.startswith(".")} == FILES
@@ -187,12 +187,12 @@ def test_a_fault_at_any_step_leaves_every_file_old_or_new(tmp_path: Path, folder
 
 @pytest.fixture
 def anyio_backend() -> str:
-    return "asyncio"  # the disk is read in a thread
+    return "asyncio"  # files are read in a thread
 
 
 @pytest.mark.anyio
 async def test_a_save_during_the_end_forgets_no_topic(folder: Path) -> None:
-    """They are left one after the other while the keeper still runs."""
+    """The topics are left one by one while the keeper still runs."""
     node = await Node.open(NodeOptions(data_dir=folder, config=LOOPBACK), lambda _: None)
     async with anyio.create_task_group() as tasks:
         await tasks.start(node.run)
@@ -206,11 +206,11 @@ async def test_a_save_during_the_end_forgets_no_topic(folder: Path) -> None:
 
 @pytest.mark.anyio
 async def test_a_new_identity_keeps_the_rest_of_the_profile(folder: Path) -> None:
-    """What strangers could know us by changes, what we know of them stays."""
+    """Everything by which others could recognise us changes; our knowledge of other peers stays."""
     config = {**LOOPBACK, "dht": {"bootstrap_nodes": ["127.0.0.1:1"]}}
     node = await Node.open(NodeOptions(data_dir=folder, config=config), lambda _: None)
     before, known = contents(folder), node._dht.saved()[False]
-    heir = await node.succeed(SecretKey(os.urandom(32)), 0)
+    heir = await node.rotate_identity(SecretKey(os.urandom(32)), 0)
     try:
         assert heir.endpoint_id != node.endpoint_id
         assert heir._dht.saved()[False].nodes == known.nodes
@@ -228,7 +228,7 @@ async def test_a_new_identity_keeps_the_rest_of_the_profile(folder: Path) -> Non
 @pytest.mark.anyio
 @pytest.mark.parametrize("damage", [b"", b"{", b'{"version":2}', b"\xff" * 100])
 async def test_damaged_caches_are_moved_aside_and_reported(folder: Path, damage: bytes) -> None:
-    """All of them at once: the node opens with its identity and starts anew with the rest."""
+    """All caches are damaged at once: the node keeps its identity and starts with empty caches."""
     for name in CACHES:
         (folder / name).write_bytes(damage)
     config = {**LOOPBACK, "dht": {"bootstrap_nodes": ["127.0.0.1:1"]}}

@@ -1,4 +1,4 @@
-"""No acknowledged message is lost to whoever lives, even if half the swarm dies (G20)."""
+"""No acknowledged message is lost to a surviving member, even if half the swarm dies."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def world(rng: Random) -> AsyncIterator[World]:
 async def test_no_acknowledged_message_is_lost(
     world: World, rng: Random, deaths: list[int], run: int
 ) -> None:
-    """Half of the swarm is killed, at once or in three waves, while everybody publishes."""
+    """Up to half of the swarm is killed, at once or in three waves, while all members publish."""
     rng.seed(f"{rng.random()} {deaths} {run}")
     outcome = await decimate(world, rng, deaths)
     history = outcome.history
@@ -33,7 +33,7 @@ async def test_no_acknowledged_message_is_lost(
     print(f"killed {deaths}: {acked} of {len(history.published())} acknowledged, complete again after")
     print(f"{history.recovered_after(outcome.first_death):.1f} s")
     assert history.losses() == []
-    assert history.stranded() == []  # new neighbours told those that were cut off for a while
+    assert history.stranded() == []  # new neighbors repeated the missed messages
     assert history.repeats() == {}
     assert history.inventions() == set()
     assert acked > 0.5 * len(history.published())

@@ -1,4 +1,4 @@
-"""Caps and thin lines, all services on the virtual clock; tests/e2e/test_bandwidth.py has real ones."""
+"""Bandwidth caps and slow links on the virtual clock; tests/e2e/test_bandwidth.py uses real ones."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def pair(world: World, **config: object) -> tuple[Node, Node]:
 
 
 async def flood(node: Node, seconds: float, bytes_per_s: float, size: int = 1_000) -> tuple[list[bytes], int]:
-    """Publish at a rate; return what was accepted, and how many were refused."""
+    """Publish at a rate; return the accepted messages and the number of refused ones."""
     accepted, refused, end = [], 0, anyio.current_time() + seconds
     while anyio.current_time() < end:
         payload = (len(accepted) + refused).to_bytes(4, "big") + bytes(size - 4)
@@ -74,7 +74,7 @@ async def test_a_cap_is_shared_by_all_peers_fairly(world: World) -> None:
             payload = anyio.current_time().hex().encode() + bytes(1_000)
             with suppress(RateLimited):
                 hub.publish(payload, topic_id=TopicId(bytes([index]) * 32))
-            await anyio.sleep(0.01 * (index + 1))  # one wants four times as much as another
+            await anyio.sleep(0.01 * (index + 1))  # rates differ by a factor of four
 
     async with anyio.create_task_group() as tasks:
         for index in range(4):
@@ -84,7 +84,7 @@ async def test_a_cap_is_shared_by_all_peers_fairly(world: World) -> None:
 
 
 async def test_a_cap_on_receiving_slows_the_sender_down(world: World) -> None:
-    """The credit of what came comes back later; nothing is lost."""
+    """Flow control credit for received data is returned later; no message is lost."""
     a, b = await pair(world)
     b.topics.swarm.configure(resolve({"host": {"bandwidth": {"down_bytes_per_s": 20_000}}}).config)
     accepted, _ = await flood(a, 2, 100_000)
@@ -94,7 +94,10 @@ async def test_a_cap_on_receiving_slows_the_sender_down(world: World) -> None:
 
 @pytest.mark.parametrize("adaptive", [True, False])
 async def test_what_keeps_the_swarm_together_overtakes_messages(world: World, adaptive: bool) -> None:
-    """Joins, while three times as much is published as the line carries; without, they wait behind it all."""
+    """Joins stay fast while three times the link's capacity is published.
+
+    Without adaptive sending they wait behind all messages.
+    """
     a, b = await pair(world, bandwidth={"adaptive": adaptive})
     await flood(a, 1, THIN)
     a.endpoint.bytes_per_s = THIN
@@ -104,7 +107,7 @@ async def test_what_keeps_the_swarm_together_overtakes_messages(world: World, ad
         for number in range(1, 21):
             topic_id = TopicId(bytes([number]) * 32)
             await b.join(topic_id=topic_id)
-            await a.join(b.hint, topic_id=topic_id)  # its answer takes the thin way
+            await a.join(b.hint, topic_id=topic_id)  # its response uses the slow link
             start = anyio.current_time()
             await until(lambda: b.topics.states()[TopicState.JOINED] == 1 + number)  # noqa: B023
             joins_s.append(anyio.current_time() - start)
@@ -126,7 +129,10 @@ async def test_what_keeps_the_swarm_together_overtakes_messages(world: World, ad
 
 
 async def test_what_was_not_passed_on_in_time_is_asked_for_later(world: World) -> None:
-    """A burst of six seconds' worth for one without other neighbours: most is dropped, nothing lost."""
+    """Six seconds' worth of messages arrives at once for a peer without other neighbors.
+
+    Most payloads are dropped, but the peer requests them later, so none is lost.
+    """
     hub = await world.node(bandwidth={"up_bytes_per_s": 10_000})
     one, two = await world.node(), await world.node()
     world.chain(one, hub, two)

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.topics.envelopes import (
     Envelopes,
     Flaw,
     Mode,
-    Opened,
+    OpenedEnvelope,
     overhead_bytes,
 )
 from kukuri_sidecar.proto.replay import WINDOW
@@ -36,7 +36,7 @@ JUDGING = [Mode.SIGNED, Mode.AUTO]
 
 @dataclass
 class World:
-    """A receiver with clocks that a test sets, and an author whose fields a test chooses."""
+    """A receiver with clocks set by the test, and an author whose envelope fields the test chooses."""
 
     wall_ms: int = NOW_MS
     now: float = 1000.0
@@ -59,11 +59,13 @@ class World:
         number = next(self.seqs) if seq is None else seq
         return seal(author, topic, payload, ts_ms=ts_ms, session=session, seq=number, flags=flags)
 
-    def judge(self, content: bytes, mode: Mode = Mode.SIGNED, topic: TopicId = TOPIC) -> Opened | Flaw:
+    def judge(
+        self, content: bytes, mode: Mode = Mode.SIGNED, topic: TopicId = TOPIC
+    ) -> OpenedEnvelope | Flaw:
         return self.receiver.open(topic, mode, content, self.now)
 
     def accepts(self, content: bytes) -> bool:
-        return isinstance(self.judge(content), Opened)
+        return isinstance(self.judge(content), OpenedEnvelope)
 
 
 @pytest.fixture
@@ -72,49 +74,49 @@ def world() -> World:
 
 
 def forged(content: bytes) -> bytes:
-    """The same envelope with another signature."""
+    """Return the same envelope with an invalid signature."""
     return content[:-1] + bytes([content[-1] ^ 1])
 
 
-# --- what is given out -----------------------------------------------------------------------------------
+# --- delivered messages -------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("mode", JUDGING)
 @pytest.mark.parametrize("payload", [b"", b"hello", bytes(3942), MAGIC])
 def test_a_genuine_envelope_is_unwrapped(world: World, mode: Mode, payload: bytes) -> None:
     opened = world.judge(world.message(payload, seq=41), mode)
-    assert opened == Opened(payload, AUTHOR.endpoint_id, SESSION, 41)
-    assert isinstance(opened, Opened)
+    assert opened == OpenedEnvelope(payload, AUTHOR.endpoint_id, SESSION, 41)
+    assert isinstance(opened, OpenedEnvelope)
     assert opened.is_verified
 
 
 @pytest.mark.parametrize("content", [b"", b"plain", MAGIC, MAGIC + bytes(OVERHEAD_BYTES - 5), bytes(4057)])
 def test_a_plain_message_is_delivered_in_auto_mode_only(world: World, content: bytes) -> None:
-    assert world.judge(content, Mode.AUTO) == Opened(content)
-    assert not Opened(content).is_verified
+    assert world.judge(content, Mode.AUTO) == OpenedEnvelope(content)
+    assert not OpenedEnvelope(content).is_verified
     assert world.judge(content, Mode.SIGNED) is Flaw.UNSIGNED
 
 
 def test_raw_mode_looks_at_nothing(world: World) -> None:
     genuine = world.message(ts_ms=0)
     for content in (genuine, genuine, forged(genuine), b"", MAGIC):
-        assert world.judge(content, Mode.RAW) == Opened(content)
+        assert world.judge(content, Mode.RAW) == OpenedEnvelope(content)
 
 
 def test_an_own_message_opens_elsewhere_with_rising_numbers(world: World) -> None:
     author = Envelopes(AUTHOR, Random(5), lambda: NOW_MS)
     opened = [world.judge(author.seal(TOPIC, b"%d" % number)) for number in range(5)]
-    assert [(o.payload, o.author_seq) for o in opened if isinstance(o, Opened)] == [
+    assert [(o.payload, o.author_seq) for o in opened if isinstance(o, OpenedEnvelope)] == [
         (b"%d" % number, number + 1) for number in range(5)
     ]
-    assert len({o.author_session for o in opened if isinstance(o, Opened)}) == 1
+    assert len({o.author_session for o in opened if isinstance(o, OpenedEnvelope)}) == 1
 
 
 def test_messages_to_the_neighbours_only_count_by_themselves(world: World) -> None:
-    """Whoever is no neighbour would see a gap for each of them."""
+    """They have their own sequence numbers: other members would see a gap for each of them."""
     author = Envelopes(AUTHOR, Random(5), lambda: NOW_MS)
     sealed = [author.seal(TOPIC, b"%d" % i, neighbors_only=i % 2 == 1) for i in range(4)]
-    opened = [o for o in map(world.judge, sealed) if isinstance(o, Opened)]
+    opened = [o for o in map(world.judge, sealed) if isinstance(o, OpenedEnvelope)]
     assert [o.author_seq for o in opened] == [1, 1, 2, 2]
     assert len({o.author_session for o in opened}) == 2
     assert [author.open(TOPIC, Mode.SIGNED, content, world.now) for content in sealed] == [Flaw.REPLAYED] * 4
@@ -125,7 +127,7 @@ def test_every_topic_has_numbers_of_its_own(world: World) -> None:
     for topic in (TOPIC, OTHER_TOPIC, TOPIC, OTHER_TOPIC):
         world.judge(author.seal(topic, b""), topic=topic)
     last = [world.judge(author.seal(topic, b""), topic=topic) for topic in (TOPIC, OTHER_TOPIC)]
-    assert [opened.author_seq for opened in last if isinstance(opened, Opened)] == [3, 3]
+    assert [opened.author_seq for opened in last if isinstance(opened, OpenedEnvelope)] == [3, 3]
 
 
 @pytest.mark.parametrize(("mode", "overhead"), [(Mode.RAW, 0), (Mode.AUTO, 0), (Mode.SIGNED, 115)])
@@ -133,7 +135,7 @@ def test_what_publishing_adds(mode: Mode, overhead: int) -> None:
     assert overhead_bytes(mode) == overhead
 
 
-# --- every flaw ------------------------------------------------------------------------------------------
+# --- every defect -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("mode", JUDGING)
@@ -153,15 +155,15 @@ def test_what_publishing_adds(mode: Mode, overhead: int) -> None:
 def test_the_time_window_is_exact(world: World, mode: Mode, age_ms: int, flaw: Flaw | None) -> None:
     assert (MAX_AGE_MS, MAX_AHEAD_MS) == (120_000, 30_000)
     judged = world.judge(world.message(ts_ms=NOW_MS - age_ms), mode)
-    assert (None if isinstance(judged, Opened) else judged) is flaw
+    assert (None if isinstance(judged, OpenedEnvelope) else judged) is flaw
 
 
 @pytest.mark.parametrize("mode", JUDGING)
 def test_a_message_is_opened_once(world: World, mode: Mode) -> None:
     content = world.message()
-    assert isinstance(world.judge(content, mode), Opened)
+    assert isinstance(world.judge(content, mode), OpenedEnvelope)
     assert world.judge(content, mode) is Flaw.REPLAYED
-    # The same number with other bytes is a replay of the number.
+    # The same number with other content is a replay of the number.
     assert world.judge(world.message(b"other", seq=1), mode) is Flaw.REPLAYED
 
 
@@ -198,19 +200,19 @@ def test_a_restarted_author_begins_anew_and_its_old_messages_stay_known(world: W
 
 @pytest.mark.parametrize("mode", JUDGING)
 def test_an_own_message_that_comes_back_is_a_replay(world: World, mode: Mode) -> None:
-    """Even when gossip has forgotten its id, which it does before the envelope expires."""
+    """This holds even when gossip has forgotten its id, which happens before the envelope expires."""
     content = world.receiver.seal(TOPIC, b"mine")
     world.wall_ms += 91_000
     assert world.judge(content, mode) is Flaw.REPLAYED
     last_run = world.message(author=RECEIVER)
-    assert isinstance(world.judge(last_run, mode), Opened)
+    assert isinstance(world.judge(last_run, mode), OpenedEnvelope)
 
 
 @pytest.mark.parametrize("mode", JUDGING)
 def test_an_envelope_cannot_be_moved_to_another_topic(world: World, mode: Mode) -> None:
     content = world.message(topic=TOPIC)
     assert world.judge(content, mode, OTHER_TOPIC) is Flaw.BAD_SIGNATURE
-    assert isinstance(world.judge(content, mode, TOPIC), Opened)
+    assert isinstance(world.judge(content, mode, TOPIC), OpenedEnvelope)
 
 
 @pytest.mark.parametrize("mode", JUDGING)
@@ -234,11 +236,11 @@ def test_every_changed_bit_is_refused_and_burns_nothing(world: World, mode: Mode
         changed = bytearray(content)
         changed[at] ^= 1 << bit
         judged = world.judge(bytes(changed), mode)
-        if at < len(MAGIC):  # it no longer claims to be an envelope
-            assert judged == (Flaw.UNSIGNED if mode is Mode.SIGNED else Opened(bytes(changed)))
+        if at < len(MAGIC):  # without the magic bytes it no longer claims to be an envelope
+            assert judged == (Flaw.UNSIGNED if mode is Mode.SIGNED else OpenedEnvelope(bytes(changed)))
         else:
             assert isinstance(judged, Flaw), (at, bit)
-    assert world.judge(content, mode) == Opened(b"hello", AUTHOR.endpoint_id, SESSION, 7)
+    assert world.judge(content, mode) == OpenedEnvelope(b"hello", AUTHOR.endpoint_id, SESSION, 7)
 
 
 @given(cut=st.integers(1, 119), mode=st.sampled_from(JUDGING))
@@ -250,30 +252,33 @@ def test_a_shortened_envelope_is_never_taken_for_signed(cut: int, mode: Mode) ->
 
 @given(content=st.binary(max_size=300) | st.binary(max_size=300).map(MAGIC.__add__))
 def test_whatever_comes_is_judged(content: bytes) -> None:
-    """Signed mode gives nothing out that nobody signed; auto mode gives it out as it is."""
+    """Signed mode delivers nothing without a valid signature.
+
+    Auto mode delivers unsigned content unchanged.
+    """
     world = World()
     assert isinstance(world.judge(content), Flaw)
-    assert world.judge(content, Mode.AUTO) == Opened(content) or content.startswith(MAGIC)
+    assert world.judge(content, Mode.AUTO) == OpenedEnvelope(content) or content.startswith(MAGIC)
 
 
-# --- rate of an author -----------------------------------------------------------------------------------
+# --- rate limit per author ----------------------------------------------------------------------------------
 
 
 def test_an_author_may_not_send_more_than_its_rate(world: World) -> None:
-    """One author, two topics: 200 at once, then 50 a second."""
+    """One author in two topics: 200 messages at once, then 50 a second."""
     burst = int(AUTHOR_BURST)
     for number in range(burst):
         topic = (TOPIC, OTHER_TOPIC)[number % 2]
-        assert isinstance(world.judge(world.message(topic=topic), topic=topic), Opened)
+        assert isinstance(world.judge(world.message(topic=topic), topic=topic), OpenedEnvelope)
     assert world.judge(world.message()) is Flaw.TOO_MANY
     world.now += 1.0
     judged = [world.judge(world.message()) for _ in range(int(AUTHOR_PER_S) + 1)]
-    assert [isinstance(one, Opened) for one in judged] == [True] * int(AUTHOR_PER_S) + [False]
+    assert [isinstance(one, OpenedEnvelope) for one in judged] == [True] * int(AUTHOR_PER_S) + [False]
     assert world.accepts(world.message(author=RECEIVER)), "others have a rate of their own"
 
 
 def test_a_message_over_the_rate_may_come_again(world: World) -> None:
-    """Its number is not burnt: what was refused for the moment is no replay."""
+    """Its number is not marked as used: a refused message may be sent again without being a replay."""
     while world.accepts(world.message()):
         pass
     late = world.message()
@@ -287,11 +292,11 @@ def test_forgeries_use_up_neither_numbers_nor_the_rate_of_the_author_they_name(w
         assert world.judge(forged(world.message(seq=seq))) is Flaw.BAD_SIGNATURE
     assert world.judge(forged(world.message(seq=2**32 - 1))) is Flaw.BAD_SIGNATURE
     genuine = [world.judge(world.message(seq=seq)) for seq in range(1, int(AUTHOR_BURST) + 1)]
-    assert all(isinstance(one, Opened) for one in genuine)
+    assert all(isinstance(one, OpenedEnvelope) for one in genuine)
 
 
 def test_forgeries_are_not_remembered(world: World) -> None:
-    """Strangers' names cost nothing: they push no author out and take no room."""
+    """Forged envelopes use no memory and evict no known author."""
     for number in range(100):
         stranger = SecretKey(number.to_bytes(32, "big"))
         world.judge(forged(world.message(author=stranger)))
@@ -314,12 +319,12 @@ def test_the_authors_with_a_rate_are_bounded(
     assert (bytes(32) in world.receiver._rates) is (count <= MAX_AUTHORS), "the least recently heard goes"
 
 
-# --- order of the questions ------------------------------------------------------------------------------
+# --- order of the checks ------------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def verified(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
-    """The contents whose signature was checked, in order."""
+    """Return the contents whose signature was checked, in order."""
     seen: list[bytes] = []
     real = envelopes_module.verify_envelope
 
@@ -338,7 +343,7 @@ def with_flags(content: bytes, flags: int) -> bytes:
 def test_the_first_of_several_flaws_is_told_and_the_signature_is_the_last_but_one(
     world: World, verified: list[bytes]
 ) -> None:
-    """shape -> time -> replay -> signature -> rate: what costs least is asked first."""
+    """shape -> time -> replay -> signature -> rate: the cheapest checks come first."""
     assert world.accepts(world.message(seq=300))
     while world.accepts(world.message(b"use up the rate", session=9)):
         pass

@@ -1,4 +1,4 @@
-"""Whose turn it is when a peer cannot take everything: ours before others', topic by topic."""
+"""Order of payloads for a slow peer: our own before forwarded ones, topics in turn."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ A, B = TopicId(b"a" * 32), TopicId(b"b" * 32)
 
 
 def held(*frames: str, counters: HeldCounters | None = None) -> HeldPayloads:
-    """Frames named by topic, a capital for our own, and number: all since 0.0."""
+    """Return a queue of frames named by topic and number; a capital letter marks our own.
+
+    All are added at 0.0.
+    """
     queue = HeldPayloads(counters or HeldCounters())
     for name in frames:
         topic_id = {"a": A, "b": B}[name[0].lower()]

@@ -43,7 +43,7 @@ def join(rng: Random) -> JoinSupervisor:
 
 
 def _run(join: JoinSupervisor, start: float, seconds: float) -> list[tuple[float, list[EndpointId]]]:
-    """Let time pass, as the topics service does; return (time, whom to ask)."""
+    """Let time pass as the topics service does; return (time, peers to join through)."""
     asked = []
     while join.deadline <= start + seconds:
         now = max(start, join.deadline)
@@ -53,7 +53,7 @@ def _run(join: JoinSupervisor, start: float, seconds: float) -> list[tuple[float
     return asked
 
 
-# --- attempts --------------------------------------------------------------------------------------------
+# --- attempts -----------------------------------------------------------------------------------------------
 
 
 def test_the_first_attempt_is_due_at_once(join: JoinSupervisor) -> None:
@@ -110,7 +110,7 @@ def test_an_attempt_ends_at_once_when_nobody_is_reachable(join: JoinSupervisor) 
     join.unreachable(peer(1), START + 0.1)
     join.unreachable(peer(1), START + 0.2)
     join.unreachable(peer(3), START + 0.3)
-    join.unreachable(peer(9), START + 0.3)  # was not asked
+    join.unreachable(peer(9), START + 0.3)  # was not part of the attempt
     assert join.deadline == START + ATTEMPT_TIMEOUT_S
     join.unreachable(peer(2), START + 0.4)
     assert join.deadline == START + 0.4
@@ -118,7 +118,7 @@ def test_an_attempt_ends_at_once_when_nobody_is_reachable(join: JoinSupervisor) 
     assert join.state is TopicState.ISOLATED
     assert START + 0.4 + RETRY_MIN_S <= join.deadline <= START + 0.4 + 2 * RETRY_MIN_S
     before = join.deadline
-    join.unreachable(peer(2), START + 0.5)  # between attempts it is no news
+    join.unreachable(peer(2), START + 0.5)  # ignored between attempts
     assert join.deadline == before
 
 
@@ -133,7 +133,7 @@ def test_with_nobody_known_the_attempts_go_on_in_vain(join: JoinSupervisor) -> N
 def test_the_first_one_met_after_a_long_time_alone_is_tried_at_once_and_soon_again(
     join: JoinSupervisor,
 ) -> None:
-    """The hours without anybody were no failures: the pauses begin at the least."""
+    """Hours without any candidate were no failures, so the backoff starts at its minimum."""
     _run(join, START, 5000)
     now = START + 5000
     assert join.add(peers(1), now) == peers(1)
@@ -147,7 +147,7 @@ def test_ourselves_are_no_candidate(join: JoinSupervisor) -> None:
     assert join.candidates == (peer(1),)
 
 
-# --- neighbours ----------------------------------------------------------------------------------------
+# --- neighbors ----------------------------------------------------------------------------------------------
 
 
 def test_a_neighbour_ends_the_search_and_its_loss_begins_it_at_once(join: JoinSupervisor) -> None:
@@ -183,13 +183,13 @@ def test_the_loss_of_a_stranger_changes_nothing(join: JoinSupervisor) -> None:
 
 def test_what_joins_while_joined_is_known_but_not_tried(join: JoinSupervisor) -> None:
     join.neighbor_up(peer(1))
-    assert join.add(peers(2, 1, 3), START) == peers(2, 3)  # the service asks the core to join them too
+    assert join.add(peers(2, 1, 3), START) == peers(2, 3)  # the service sends them a Join as well
     assert join.deadline == inf
     assert join.candidates == tuple(peers(1, 2, 3))
 
 
 def test_a_flapping_neighbour_does_not_make_us_ask_without_end(join: JoinSupervisor) -> None:
-    """Neighbor and Disconnect cost it two small messages; each would make us send four Joins."""
+    """Neighbor and Disconnect cost it two small messages; each cycle could make us send four Joins."""
     join.add(peers(*range(1, 30)), START)
     asked = 0
     for step in range(2000):
@@ -200,11 +200,11 @@ def test_a_flapping_neighbour_does_not_make_us_ask_without_end(join: JoinSupervi
     assert asked <= HURRY_BURST + 2 * 20 * HURRY_PER_S
 
 
-# --- news ----------------------------------------------------------------------------------------------
+# --- new candidates -----------------------------------------------------------------------------------------
 
 
 def _isolated(join: JoinSupervisor, count: int = 20) -> float:
-    """Fail often enough to be in a long pause; return a moment in it."""
+    """Let attempts fail until the backoff is long; return a moment within it."""
     join.add(peers(*range(1, count + 1)), START)
     _run(join, START, 1000)
     while join.deadline - START < 1010:
@@ -219,8 +219,8 @@ def test_news_in_a_pause_are_tried_at_once_all_of_them(join: JoinSupervisor) -> 
     pause_ends = join.deadline
     assert join.add(peers(101, 102, 3), now) == peers(101, 102)
     assert join.deadline == now
-    assert sorted(join.on_deadline(now)) == peers(101, 102)  # the news, not four out of twenty-two
-    assert join.deadline == pause_ends  # the schedule goes on as it was
+    assert sorted(join.on_deadline(now)) == peers(101, 102)  # the new candidates, not four out of twenty-two
+    assert join.deadline == pause_ends  # the schedule does not change
     assert join.state is TopicState.ISOLATED
 
 
@@ -231,7 +231,7 @@ def test_news_in_an_attempt_are_tried_at_once_and_do_not_prolong_it(join: JoinSu
     assert join.on_deadline(START + 2) == peers(2)
     assert join.deadline == START + ATTEMPT_TIMEOUT_S
     join.unreachable(peer(1), START + 3)
-    assert join.deadline == START + ATTEMPT_TIMEOUT_S  # the other may still answer
+    assert join.deadline == START + ATTEMPT_TIMEOUT_S  # the other candidate may still answer
     join.unreachable(peer(2), START + 4)
     assert join.deadline == START + 4
 
@@ -271,7 +271,7 @@ def test_the_host_comes_before_strangers(join: JoinSupervisor) -> None:
 
 @pytest.mark.parametrize("per_s", [1, 10, 1000])
 def test_a_stream_of_candidates_is_no_busy_loop_and_holds_nobody_up(join: JoinSupervisor, per_s: int) -> None:
-    """Strangers that connect with ever new ids: the pace stays, and so do attempts with the others."""
+    """Peers that connect with ever new ids change neither our rate nor the attempts with known candidates."""
     join.add(peers(1, 2, 3, 4), START, by_host=True)
     seconds, asked, times = 60, Counter[EndpointId](), []
     for step in range(seconds * per_s):
@@ -298,7 +298,7 @@ def test_every_piece_of_a_slow_stream_is_tried_at_once(join: JoinSupervisor) -> 
         assert peer(500 + step) in join.on_deadline(at)
 
 
-# --- the bound -----------------------------------------------------------------------------------------
+# --- the limit ----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", [MAX_CANDIDATES - 1, MAX_CANDIDATES, MAX_CANDIDATES + 1])
@@ -337,10 +337,10 @@ def test_neighbours_find_room_even_among_neighbours(join: JoinSupervisor) -> Non
     assert len(join.candidates) == MAX_CANDIDATES
     assert join.candidates[-1] == peer(MAX_CANDIDATES + 9)
     join.neighbor_up(peer(20))
-    assert join.candidates[-1] == peer(20)  # met again: kept longest
+    assert join.candidates[-1] == peer(20)  # mentioned again, so kept longest
 
 
-# --- every sequence ------------------------------------------------------------------------------------
+# --- every sequence of calls --------------------------------------------------------------------------------
 
 NUMBERS = st.integers(0, 9)
 STEPS = st.sampled_from([0.0, 0.1, 0.5, 1.0, 3.0, 5.0, 70.0]) | st.floats(0, 10)
@@ -357,7 +357,7 @@ def test_who_was_asked_on_a_guess_is_not_asked_again_unless_the_host_named_it() 
 
 
 class AnySequence(RuleBasedStateMachine):
-    """Whatever happens in whatever order, and however late we are called."""
+    """Invariants for any order of events and any delay of our calls."""
 
     @initialize(seed=st.integers(0, 2**32))
     def start(self, seed: int) -> None:
@@ -382,7 +382,8 @@ class AnySequence(RuleBasedStateMachine):
         known = set(self.join.candidates)
         fresh = self.join.add(peers(*numbers), self.now, by_host=by_host)
         expected = [one for one in dict.fromkeys(peers(*numbers)) if one not in known | {OWN}]
-        if len(known) + len(numbers) <= MAX_CANDIDATES:  # else one may be forgotten and met again in one call
+        # Otherwise one may be forgotten and added again in one call.
+        if len(known) + len(numbers) <= MAX_CANDIDATES:
             assert fresh == expected
         assert set(fresh) <= set(peers(*numbers)) & set(self.join.candidates)
 
@@ -445,7 +446,7 @@ class AnySequence(RuleBasedStateMachine):
 
     @invariant()
     def asks_at_a_bounded_pace(self) -> None:
-        """In any stretch: the burst, two a second, and no more attempts of the schedule than fit into it."""
+        """Within any period: the burst, two a second, and the scheduled attempts that fit into it."""
         for i, first in enumerate(self.asked_at):
             for j in range(i, len(self.asked_at)):
                 seconds = self.asked_at[j] - first

@@ -1,4 +1,4 @@
-"""Which links are closed although nothing has failed; `tests/interop/test_mixed_swarm.py` has real ones."""
+"""Which links are closed without an error; `tests/interop/test_mixed_swarm.py` tests real ones."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import cast
 import anyio
 import pytest
 
-from kukuri_sidecar.node.agenda import Agenda
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.node.topics.link_watch import (
     AGAIN_S,
@@ -53,16 +53,16 @@ class FakeLink:
 
 @dataclass
 class Street:
-    """A watch with what it has asked the swarm for."""
+    """A link watch, with a record of its requests to the swarm."""
 
-    agenda: Agenda = field(default_factory=Agenda)
+    timer_queue: TimerQueue = field(default_factory=TimerQueue)
     links: Links = field(default_factory=lambda: Links(US))
     topics: list[TopicId] = field(default_factory=lambda: [TOPIC])
     asked: list[float] = field(default_factory=list)
     joined: list[float] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.watch = LinkWatch(self.links, self.agenda, self)
+        self.watch = LinkWatch(self.links, self.timer_queue, self)
 
     def link(self) -> FakeLink:
         now = anyio.current_time()
@@ -76,7 +76,7 @@ class Street:
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         return self.topics if peer == PEER else []
 
-    def ask_for_word(self, peer: EndpointId, topic_id: TopicId) -> None:
+    def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
         assert (peer, topic_id) == (PEER, TOPIC)
         self.asked.append(anyio.current_time())
 
@@ -89,7 +89,7 @@ class Street:
 async def street() -> AsyncIterator[Street]:
     async with anyio.create_task_group() as tasks:
         street = Street()
-        await tasks.start(street.agenda.run)
+        await tasks.start(street.timer_queue.run)
         yield street
         tasks.cancel_scope.cancel()
 
@@ -107,7 +107,7 @@ async def test_a_peer_without_any_stream_is_asked_anew(street: Street, opens_ano
 
 
 async def test_an_outdated_spare_is_closed_once_nothing_comes_on_it(street: Street) -> None:
-    """A Rust node never ends its streams there."""
+    """A Rust node never closes its streams on the old connection."""
     old = street.link()
     old.has_incoming = True
     await anyio.sleep(10)
@@ -126,7 +126,7 @@ async def test_an_outdated_spare_is_closed_once_nothing_comes_on_it(street: Stre
 async def test_a_silent_neighbor_is_asked_for_a_sign_of_life(street: Street, answers: bool) -> None:
     start = anyio.current_time()
     link = street.link()
-    street.watch.await_word(PEER, start)
+    street.watch.probe_when_silent(PEER, start)
     await anyio.sleep(SILENCE_S + MOMENT_S)
     assert street.asked == [pytest.approx(start + SILENCE_S, abs=0.01)]
     if answers:
@@ -142,7 +142,7 @@ async def test_who_has_no_such_defect_is_left_in_peace(street: Street, why: str)
     link.has_heard_hello = why == "a sidecar"
     if why == "no neighbour":
         street.topics = []
-    street.watch.await_word(PEER, anyio.current_time())
+    street.watch.probe_when_silent(PEER, anyio.current_time())
     if why == "gone":
         street.links.remove(cast("GossipLink", link))
         street.watch.closed(cast("GossipLink", link))

@@ -1,4 +1,4 @@
-"""Which of several connections to one peer is written, and that both sides agree."""
+"""Choice of the connection to write on when a peer has several, and agreement of both sides."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def link(peer: EndpointId, *, inbound: bool, at: float = 0.0) -> GossipLink:
 @pytest.mark.parametrize("gap_s", [0.0, 0.1, SIMULTANEOUS_S])
 @pytest.mark.parametrize("own_id", [LESSER, GREATER])
 def test_of_simultaneous_dials_the_lesser_ids_is_written(own_id: EndpointId, gap_s: float) -> None:
-    """Whatever order they were established in, which may differ between the sides."""
+    """The order in which they were established does not matter, because it may differ between the sides."""
     peer = GREATER if own_id is LESSER else LESSER
     for order in permutations((True, False)):
         links = Links(own_id)
@@ -52,7 +52,7 @@ def test_of_simultaneous_dials_the_lesser_ids_is_written(own_id: EndpointId, gap
 @pytest.mark.parametrize("inbound", [False, True])
 @pytest.mark.parametrize("own_id", [LESSER, GREATER])
 def test_a_later_connection_replaces_the_old_one(own_id: EndpointId, inbound: bool) -> None:
-    """The peer was restarted, or lost the old one without our noticing."""
+    """The peer was restarted, or lost the old connection without our noticing."""
     peer = GREATER if own_id is LESSER else LESSER
     links = Links(own_id)
     old, new = link(peer, inbound=not inbound), link(peer, inbound=inbound, at=SIMULTANEOUS_S + 0.001)

@@ -11,7 +11,7 @@ import pytest
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, NoNeighbors, RateLimited
 from kukuri_sidecar.node.events import NeighborUp, NodeEvent, TopicInvalid, TopicPublished
 from kukuri_sidecar.node.topics.envelopes import AUTHOR_BURST, AUTHOR_PER_S, Flaw, Mode
-from kukuri_sidecar.node.topics.publishing import MAX_QUEUED_MESSAGES
+from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
 from kukuri_sidecar.proto.author_order import HOLD_S
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.envelope import seal
@@ -23,7 +23,7 @@ from sim.nodes import TOPIC, Node, World, simulated_world, until
 pytestmark = pytest.mark.anyio
 
 OTHER_TOPIC = TopicId(b"o" * 32)
-SETTLED_S = 3.0  # whatever was said has gone round by then, Grafts included
+SETTLED_S = 3.0  # by then every message has reached all nodes, including repairs by Graft
 SIGNED, AUTO, RAW = Mode.SIGNED, Mode.AUTO, Mode.RAW
 
 
@@ -34,7 +34,7 @@ async def world(rng: Random) -> AsyncIterator[World]:
 
 
 async def line(world: World, *modes: Mode) -> list[Node]:
-    """Nodes in a row: each is the neighbour of those beside it and cannot reach the others."""
+    """Create nodes in a row: each can reach only the nodes beside it."""
     nodes = [await world.node() for _ in modes]
     world.chain(*nodes)
     for i, (node, mode) in enumerate(zip(nodes, modes, strict=True)):
@@ -47,19 +47,19 @@ async def line(world: World, *modes: Mode) -> list[Node]:
 
 @pytest.fixture
 async def attacked(world: World) -> list[Node]:
-    """A (signed) - M (raw, hostile) - B (signed) - C (raw): C shows what B passes on."""
+    """A (signed) - M (raw, hostile) - B (signed) - C (raw): C shows what B forwards."""
     return await line(world, SIGNED, RAW, SIGNED, RAW)
 
 
 def announced_to(node: Node) -> int:
-    """Return how many ids of messages the node was told."""
+    """Return how many message ids were announced to the node."""
     view = node.topics.swarm._core.view(TOPIC)
     assert view is not None
     return view.counters.announced
 
 
 def inject(node: Node, content: bytes) -> MessageId:
-    """Broadcast whatever bytes, as a raw node may."""
+    """Broadcast arbitrary bytes, as a raw node may."""
     name = message_id(content)
     node.topics.swarm.handle(Broadcast(TOPIC, content, name))
     return name
@@ -82,12 +82,12 @@ def sealed_by(
     session: int = 1,
     topic_id: TopicId = TOPIC,
 ) -> bytes:
-    """An envelope of the node's key with fields that a program of its own chooses."""
+    """Return an envelope with the node's key and fields chosen by the test."""
     ts_ms = node.wall_ms() - age_ms
     return seal(node.secret, topic_id, payload, ts_ms=ts_ms, session=session, seq=seq)
 
 
-# --- signed: what is delivered and passed on --------------------------------------------------------------
+# --- signed: delivery and forwarding ------------------------------------------------------------------------
 
 
 async def test_signed_messages_pass_a_raw_node_unchanged_and_are_unwrapped(attacked: list[Node]) -> None:
@@ -103,9 +103,7 @@ async def test_signed_messages_pass_a_raw_node_unchanged_and_are_unwrapped(attac
     assert b.messages[0].delivered_from == m.id, "the last hop, not the author"
 
 
-Attack = Callable[
-    [Node, Node, bytes], bytes
-]  # (m, a, an envelope of m that nobody has seen) -> what m injects
+Attack = Callable[[Node, Node, bytes], bytes]  # (m, a, an unpublished envelope of m) -> what m injects
 
 ATTACKS: dict[str, tuple[Attack, str]] = {
     "plain": (lambda m, a, e: b"plain", "unsigned"),
@@ -128,7 +126,10 @@ ATTACKS: dict[str, tuple[Attack, str]] = {
 
 @pytest.mark.parametrize("name", ATTACKS)
 async def test_nothing_false_is_delivered_or_passed_on(attacked: list[Node], name: str) -> None:
-    """Neither as a payload nor as an announcement nor on request, and the genuine ones still come through."""
+    """Invalid content is neither delivered nor sent, announced or returned on request.
+
+    Valid messages still arrive.
+    """
     a, m, b, c = attacked
     a.publish(b"genuine")
     await until(lambda: len(c.received) == 1, 5)
@@ -153,7 +154,7 @@ async def test_nothing_false_is_delivered_or_passed_on(attacked: list[Node], nam
 
 
 async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node]) -> None:
-    """Replayed at 0, 60, 91, 119, 121 and 3600 s (trust.md R1), also to their author, in both scopes."""
+    """Replayed after 0, 60, 91, 119, 121 and 3600 s, also to their author, in both scopes."""
     a, m, b, c = attacked
     start = anyio.current_time()
     for number in range(150):
@@ -192,7 +193,7 @@ async def test_the_first_and_every_hundredth_invalid_message_is_told(attacked: l
 
 
 async def test_a_copy_is_known_before_it_is_judged(attacked: list[Node]) -> None:
-    """dedup comes first: the second copy of a genuine message is a duplicate, no replay."""
+    """Deduplication comes first: the second copy of a valid message is a duplicate, not a replay."""
     a, m, b, _ = attacked
     a.publish(b"genuine")
     await until(lambda: b.received == [b"genuine"], 5)
@@ -219,7 +220,7 @@ async def test_an_author_that_floods_is_cut_to_its_rate_and_nobody_else_is(attac
 
 
 async def test_forgeries_in_an_authors_name_cost_it_nothing(attacked: list[Node]) -> None:
-    """Neither its numbers nor its rate: what it says next is delivered."""
+    """Neither the author's sequence numbers nor its rate limit change: its next message is delivered."""
     a, m, b, _ = attacked
     a.publish(b"one")
     await until(lambda: b.received == [b"one"], 5)
@@ -243,11 +244,11 @@ async def test_how_far_clocks_may_differ(world: World, ahead_s: int, is_taken: b
     assert b.info.invalid == (not is_taken)
 
 
-# --- auto and raw -----------------------------------------------------------------------------------------
+# --- auto and raw -------------------------------------------------------------------------------------------
 
 
 async def test_every_mode_beside_every_other(world: World) -> None:
-    """signed - auto - raw - auto - signed: everybody gets what its mode promises."""
+    """signed - auto - raw - auto - signed: every node delivers what its mode promises."""
     s, auto, raw, auto2, s2 = await line(world, SIGNED, AUTO, RAW, AUTO, SIGNED)
     s.publish(b"signed")
     auto.publish(b"automatic")
@@ -283,7 +284,7 @@ async def test_an_auto_node_refuses_what_only_claims_to_be_signed(world: World, 
     assert len(c.received) == 2
 
 
-# --- order ------------------------------------------------------------------------------------------------
+# --- order --------------------------------------------------------------------------------------------------
 
 
 def numbers(node: Node) -> list[int | None]:
@@ -291,7 +292,7 @@ def numbers(node: Node) -> list[int | None]:
 
 
 async def test_an_authors_messages_come_in_order_and_a_lost_one_shows_as_a_gap(attacked: list[Node]) -> None:
-    """api.md section 5: in `signed` mode order is kept per author; the numbers tell what is missing."""
+    """`signed` mode keeps the order per author; missing sequence numbers show lost messages."""
     _, m, b, _ = attacked
     for seq in (2, 1, 4):
         inject(m, sealed_by(m, b"%d" % seq, seq=seq))
@@ -300,7 +301,7 @@ async def test_an_authors_messages_come_in_order_and_a_lost_one_shows_as_a_gap(a
     assert b.received == [b"1", b"2", b"of another session"]
     waited = await until(lambda: len(b.received) == 4, 5)
     assert waited == pytest.approx(HOLD_S, abs=0.03)
-    inject(m, sealed_by(m, b"3", seq=3))  # too late for its place, but not lost
+    inject(m, sealed_by(m, b"3", seq=3))  # too late for its place, but delivered
     await until(lambda: len(b.received) == 5, 1)
     assert [(e.author_session, e.author_seq) for e in b.messages] == [(1, 1), (1, 2), (2, 1), (1, 4), (1, 3)]
 
@@ -316,7 +317,7 @@ async def test_in_auto_mode_nothing_waits(world: World) -> None:
 async def test_what_waits_when_the_topic_is_left_never_comes(attacked: list[Node]) -> None:
     _, m, b, c = attacked
     inject(m, sealed_by(m, seq=2))
-    await until(lambda: len(c.received) == 1, HOLD_S / 2)  # passed on at once
+    await until(lambda: len(c.received) == 1, HOLD_S / 2)  # forwarded at once
     assert b.received == []
     await b.topics.leave(TOPIC)
     await anyio.sleep(SETTLED_S)
@@ -331,7 +332,7 @@ async def test_messages_for_neighbours_only_make_no_gap_for_others(world: World)
     assert (numbers(b), numbers(c)) == ([1, 1, 2, 2], [1, 2])
 
 
-# --- publishing -------------------------------------------------------------------------------------------
+# --- publishing ---------------------------------------------------------------------------------------------
 
 
 async def test_numbers_of_an_author_have_no_gaps_whatever_is_refused_in_between(world: World) -> None:
@@ -353,9 +354,9 @@ async def test_numbers_of_an_author_have_no_gaps_whatever_is_refused_in_between(
 
 
 async def test_what_the_bounds_refuse_takes_no_number(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Neither a full queue nor too many awaited confirmations nor an isolated topic leaves a gap."""
-    most = 40  # within a second: then the host would be asked to wait
-    monkeypatch.setattr("kukuri_sidecar.node.topics.publishing.MAX_OPEN_RECEIPTS", most)
+    """A full queue, too many open receipts and an isolated topic leave no gap in the sequence numbers."""
+    most = 40  # within a second; more would exceed the author's rate
+    monkeypatch.setattr("kukuri_sidecar.node.topics.publish_queue.MAX_OPEN_RECEIPTS", most)
     a, b = await world.node(), await world.node()
     await a.join(mode=SIGNED)
     with pytest.raises(NoNeighbors):
@@ -384,7 +385,7 @@ async def test_what_the_bounds_refuse_takes_no_number(world: World, monkeypatch:
 
 
 async def test_what_an_author_may_publish_everybody_takes(world: World) -> None:
-    """accepted must not mean refused by every receiver: the limit per author holds for ourselves."""
+    """The rate limit per author also applies to our own messages: receivers would refuse more."""
     a, b = await line(world, SIGNED, SIGNED)
     accepted = 0
     for _ in range(20 * 20):
@@ -407,7 +408,7 @@ async def test_the_limit_per_author_is_for_signed_topics_only(world: World) -> N
 
 @pytest.mark.parametrize(("mode", "times"), [(SIGNED, 3), (AUTO, 1), (RAW, 1)])
 async def test_the_same_payload_again(world: World, mode: Mode, times: int) -> None:
-    """In an envelope it has another number and is another message; raw bytes are one message for 90 s."""
+    """Each envelope has a new number and is a new message; identical raw bytes are one message for 90 s."""
     a, b = await line(world, mode, mode)
     for _ in range(3):
         a.publish(b"again")
@@ -437,7 +438,7 @@ async def test_the_largest_payload_crosses_several_hops_and_one_byte_more_is_ref
 
 
 async def test_leaving_and_joining_again_goes_on_counting(world: World) -> None:
-    """Numbers that began anew in the same session would be replays for everybody who stayed."""
+    """Restarting the numbers in the same session would make them replays for the other members."""
     a, b = await line(world, SIGNED, SIGNED)
     for number in range(3):
         a.publish(b"%d" % number)
@@ -464,7 +465,7 @@ async def test_a_message_for_neighbours_only_is_signed_goes_no_further_and_canno
 
 
 async def test_a_signed_message_does_not_wait_until_it_is_worthless(world: World) -> None:
-    """Receivers refuse what is older than 120 s: it expires here before, and the host is told."""
+    """Receivers refuse messages older than 120 s: it expires here before that, and the host gets an event."""
     a, b = await world.node(), await world.node()
     await a.join(mode=SIGNED)
     a.publish(b"early", queue=True, ttl_s=300)
@@ -511,14 +512,14 @@ async def test_what_waited_goes_before_what_is_published_afterwards(
     assert b.received == [b"0", b"1", b"2", b"3"]
 
 
-# --- everything at once -----------------------------------------------------------------------------------
+# --- all modes together -------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("run", range(3))
 async def test_among_hostile_and_plain_nodes_signed_ones_hear_each_other_exactly(
     world: World, rng: Random, run: int
 ) -> None:
-    """Three signed nodes, one auto, one raw, one hostile: the signed ones deliver what is genuine."""
+    """Three signed nodes, one auto, one raw, one hostile: the signed ones deliver only valid messages."""
     rng.seed(f"{rng.random()} {run}")
     modes = [SIGNED, AUTO, SIGNED, RAW, SIGNED, RAW]
     nodes = [await world.node() for _ in modes]

@@ -1,4 +1,4 @@
-"""What is kept for a peer while it is dialled, and how much of it."""
+"""Frames kept for a peer while it is dialled, and their limits."""
 
 from __future__ import annotations
 

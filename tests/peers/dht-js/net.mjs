@@ -1,4 +1,4 @@
-// Nodes of npm bittorrent-dht on loopback, told what to do by JSON lines.   node net.mjs COUNT PREFIX [BOOTSTRAP]
+// Nodes of npm bittorrent-dht on loopback, controlled by JSON lines.   node net.mjs COUNT PREFIX [BOOTSTRAP]
 //
 // Node i listens on PREFIX.i.1 (say 127.40.i.1), any port; BOOTSTRAP is the host:port of another network.
 // Prints {ready: [host:port, ...]}, then answers each line with one line, until stdin closes:
@@ -35,7 +35,7 @@ function keyPair (seed) {
 const nodes = []
 for (let i = 0; i < count; i++) {
   const host = `${prefix}.${i}.1`
-  // Without `bootstrap` the real routers are contacted; without `verify` signed items are refused.
+  // Without `bootstrap` the public routers would be contacted; without `verify` signed items are refused.
   const first = nodes[0] && `${nodes[0].host}:${nodes[0].address().port}`
   const known = [first, bootstrap].filter(Boolean)
   const dht = new DHT({ bootstrap: known.length ? known : false, verify, host })
@@ -55,7 +55,7 @@ const ops = {
     dht.put(opts, (error, _, stored) => done({ error: error?.message, stored }))
   },
   get (dht, { target, salt }, done) {
-    // With its cache a node may answer from its own store.
+    // With the cache a node may return an item from its own store.
     dht.get(hex(target), { cache: false, ...(salt && { salt: hex(salt) }) }, (error, found) =>
       done({ error: error?.message, v: found ? toHex(found.v) : null, seq: found?.seq }))
   },

@@ -1,5 +1,5 @@
 // npm pkarr as a client of a relay: node relay.mjs URL HEX-KEY
-// Puts a packet of its own, gets it again, gets that of HEX-KEY; prints {"put": status, "key": hex, "texts": [[..], [..]]}.
+// Puts a new packet, gets it back, gets the packet of HEX-KEY; prints {"put": status, "key": hex, "texts": [[..], [..]]}.
 import { Pkarr, SignedPacket, generateKeyPair } from "pkarr";
 
 const [url, key] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-"""A discovery plugin as small as they get: a folder that all its users share, with a file for each."""
+"""A minimal discovery plugin: a folder shared by all users, with one file per peer."""
 
 import os
 from collections.abc import AsyncIterator

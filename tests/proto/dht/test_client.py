@@ -1,4 +1,4 @@
-"""The asking half, through the core: look-ups, writes, limits, what the table learns."""
+"""The querying side, through the core: lookups, writes, limits, and changes to the routing table."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ from kukuri_sidecar.wire.mutable_item import immutable_target, sign_item
 KEY = SECRET.endpoint_id
 ITEM = sign_item(SECRET, HELLO, 7)
 ID = LookupId(1)
-HERE = Target(bytes(20))  # the nearer the smaller the id
+HERE = Target(bytes(20))  # the smaller an id, the nearer
 
 
 def knowing(count: int, **config: object) -> Wired:
-    """A core with contacts at distances 1, 2, … from ``HERE``."""
+    """Return a core with contacts at distances 1, 2, … from ``HERE``."""
     core = Wired(mode="client", node_id=node_id_of(key("1")), **config).quiet()  # type: ignore[arg-type]
     return core.know(*(info(i) for i in range(1, count + 1)))
 
@@ -56,7 +56,7 @@ def item_fields(item: object = ITEM) -> dict[str, object]:
 
 
 def answer_all(core: Wired, *, token: bytes | None = b"tok", **fields: object) -> int:
-    """Answer every open query without news until nothing more is asked; return how many."""
+    """Answer every open query without new nodes until no more are sent; return the number of answers."""
     count = 0
     while asked := core.queries():
         for to, query in asked:
@@ -67,11 +67,11 @@ def answer_all(core: Wired, *, token: bytes | None = b"tok", **fields: object) -
     return count
 
 
-# --- starting ----------------------------------------------------------------------------------------------
+# --- starting -----------------------------------------------------------------------------------------------
 
 
 def test_eight_at_once_and_all_are_get_queries() -> None:
-    """The sketch of architecture.md 8c."""
+    """A lookup starts with eight parallel `get` queries."""
     core = knowing(40)
     core.do(GetMutable(ID, KEY))
     asked = core.queries()
@@ -113,7 +113,7 @@ def test_bootstrap_addresses_help_while_the_table_is_small() -> None:
 
 
 def test_transactions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Slow ones are remembered for 3 s. The send limits keep them few, so the bound is lowered here."""
+    """Slow transactions are kept for 3 s. The send limits keep them few, so the test lowers the bound."""
     for limit in (9, 10, 11):
         monkeypatch.setattr("kukuri_sidecar.proto.dht.client.MAX_TRANSACTIONS", limit)
         core = knowing(20)
@@ -141,7 +141,7 @@ def test_an_id_that_runs_cannot_start_again() -> None:
     assert finished(core).report.ending is Ending.BUSY
 
 
-# --- reading -----------------------------------------------------------------------------------------------
+# --- reading ------------------------------------------------------------------------------------------------
 
 
 def test_first_ends_with_the_first_genuine_item() -> None:
@@ -194,7 +194,7 @@ def test_complete_waits_for_the_closest_and_reports_the_newest_last() -> None:
 
 
 def test_a_large_item_of_one_of_ours_is_asked_for_twice() -> None:
-    """The other end is a real core of ours that serves and does not know us."""
+    """The server is a real core that does not know us."""
     large = sign_item(SECRET, Encoded(encode(bytes(900))), 5)
     server = Wired(mode="server", node_id=node_id_of(1)).quiet()
     server.engine.storage.items.put_mutable(large, None, OWN, 0.0)
@@ -211,13 +211,16 @@ def test_a_large_item_of_one_of_ours_is_asked_for_twice() -> None:
 
 
 def test_the_nearest_that_sent_an_item_but_no_nodes_is_asked_for_them() -> None:
-    """An answer of ours to a stranger has no room for both; a walk would end among those it began with."""
+    """An answer of our servers to an unverified address has no room for both item and nodes.
+
+    Without the second query the lookup would see only the nodes that it started with.
+    """
     core = knowing(3)
     core.do(GetMutable(ID, KEY))
     target = key_of(ITEM.target)
     nodes = sorted((info(i) for i in (1, 2, 3)), key=lambda node: key_of(node.node_id) ^ target)
     queries = dict(core.queries())
-    for node in nodes[:2]:  # the walk goes on
+    for node in nodes[:2]:  # the lookup continues
         core.reply(node.addr, queries[node.addr], node.node_id, **item_fields())
     ((to, query),) = core.queries()
     assert (to, query.args) == (nodes[0].addr, krpc.FindNode(ITEM.target, krpc.Want.NOTHING))
@@ -264,7 +267,7 @@ def test_cancel_ends_it_and_late_answers_still_teach_the_table() -> None:
     assert contact.check_at > before
 
 
-# --- time --------------------------------------------------------------------------------------------------
+# --- time ---------------------------------------------------------------------------------------------------
 
 
 def test_a_slow_node_is_replaced_at_once_and_heard_later() -> None:
@@ -291,7 +294,7 @@ def test_when_nobody_answers_it_ends_after_three_seconds_and_blames_few() -> Non
     assert core.core.status(core.now).counters.timeouts == 8
     assert (
         sum(contact.failures for contact in core.engine.table) == 4
-    )  # a pulled cable must not empty the table
+    )  # an unplugged cable must not empty the routing table
 
 
 def test_the_dead_are_blamed_when_others_answer() -> None:
@@ -310,7 +313,7 @@ def test_the_dead_are_blamed_when_others_answer() -> None:
 
 
 def test_after_a_nap_nobody_is_declared_dead() -> None:
-    """Architecture section 7: we were late, the answers lie in the socket."""
+    """Our own process was delayed: the answers are still in the socket buffer."""
     core = knowing(3)
     core.do(GetPeers(ID, HERE))
     asked = core.queries()
@@ -323,13 +326,13 @@ def test_after_a_nap_nobody_is_declared_dead() -> None:
     assert finished(core).report.answers == 3
 
 
-# --- writing -----------------------------------------------------------------------------------------------
+# --- writing ------------------------------------------------------------------------------------------------
 
 
 def test_a_put_goes_to_the_twenty_closest() -> None:
     core = knowing(40)
     core.do(PutMutable(ID, ITEM))
-    assert answer_all(core) == 40  # 20 questions at least, 20 writes
+    assert answer_all(core) == 40  # at least 20 queries, and 20 writes
     report = finished(core).report
     assert report.write is not None
     assert (report.write.stored, report.write.outcome) == (20, WriteOutcome.STORED)
@@ -342,7 +345,7 @@ def test_a_put_goes_to_the_twenty_closest() -> None:
 def test_an_announce_goes_to_the_eight_closest_and_past_those_that_are_too_close(
     nodes: int, copies: int
 ) -> None:
-    """E2: of 2^100 nodes none is at distance 8; all that we know have to do."""
+    """With 2^100 nodes, ids at distance 8 are implausible, so the announcement goes to all nodes we know."""
     core = knowing(40)
     core.engine._client.size.observe(Target(bytes(20)), [i * (1 << 160) // nodes for i in range(1, 9)])
     core.do(AnnouncePeer(ID, HERE, 4433))
@@ -360,7 +363,7 @@ def test_an_announce_goes_to_the_eight_closest_and_past_those_that_are_too_close
 
 
 def test_nodes_without_a_token_are_left_out() -> None:
-    """libtorrent withholds it when it is full."""
+    """libtorrent sends no token when its storage is full."""
     core = knowing(5)
     core.do(PutImmutable(ID, HELLO))
     assert answer_all(core, token=None) == 5
@@ -380,7 +383,7 @@ def writes_of(core: Wired) -> list[tuple[object, Query]]:
     ("code", "outcome"),
     [
         (ErrorCode.CAS_MISMATCH, WriteOutcome.CONFLICT),
-        (ErrorCode.SEQ_TOO_OLD, WriteOutcome.CONFLICT),  # they keep another item with seq 7
+        (ErrorCode.SEQ_TOO_OLD, WriteOutcome.CONFLICT),  # they store another item with seq 7
         (ErrorCode.INVALID_SIGNATURE, WriteOutcome.FAILED),
     ],
 )
@@ -436,7 +439,7 @@ def test_before_a_write_a_slow_node_is_asked_once_more_and_nobody_waits_for_it()
     core.do(GetMutable(ID, KEY))
     core.queries()
     core.run(1.0)
-    assert core.queries() == []  # a look-up that only reads asks somebody else instead
+    assert core.queries() == []  # a lookup that only reads queries another node instead
 
 
 def test_who_answers_late_but_is_nearer_stores_too() -> None:
@@ -454,7 +457,7 @@ def test_who_answers_late_but_is_nearer_stores_too() -> None:
     assert [to for to, _ in core.queries(krpc.PutMutable)] == [info(by_distance[0]).addr]
 
 
-# --- limits ------------------------------------------------------------------------------------------------
+# --- limits -------------------------------------------------------------------------------------------------
 
 
 def test_no_more_than_64_in_flight_and_the_rest_waits_its_turn() -> None:

@@ -1,4 +1,4 @@
-"""A whole node under fire: nothing raises, nothing grows, and nobody is amplified."""
+"""A complete node under attack: no exception, no growth of its tables, no amplification."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ EVERY_S = 0.02
 
 
 def attacked(mode: str = "server") -> Wired:
-    """A node with contacts, a large item and many peers: as much as can be got out of it."""
+    """Return a node with contacts, a large item and many peers, so that its answers are large."""
     core = Wired(mode=mode)
     core.know(*(info(i, 9_000 + i) for i in range(1, 40)))
     core.engine.storage.items.put_mutable(LARGE, None, OWN, 0.0)
@@ -48,7 +48,7 @@ def attacked(mode: str = "server") -> Wired:
 
 
 def hostile(rng: Random, vectors: list[bytes]) -> bytes:
-    """Return what a stranger may send."""
+    """Return a datagram that an attacker may send."""
     match rng.randrange(6):
         case 0:
             return rng.randbytes(rng.randrange(60))
@@ -59,7 +59,7 @@ def hostile(rng: Random, vectors: list[bytes]) -> bytes:
             return bytes(data)
         case 2:
             return rng.choice(vectors)[: rng.randrange(80)]
-        case 3:  # an answer that nobody asked for
+        case 3:  # an unsolicited answer
             nodes = tuple(
                 NodeInfo(DhtNodeId(rng.randbytes(20)), addr(rng.randrange(60_000))) for _ in range(8)
             )
@@ -72,7 +72,7 @@ def hostile(rng: Random, vectors: list[bytes]) -> bytes:
 
 @pytest.mark.parametrize("mode", ["server", "auto", "client"])
 def test_five_minutes_of_hostile_datagrams(mode: str, rng: Random) -> None:
-    """From 5,000 addresses, none of which ever proves itself; what time adds later (pings) counts too."""
+    """Datagrams come from 5,000 unverified addresses; packets that we send later (pings) count as well."""
     core = attacked(mode)
     vectors = [bytes.fromhex(vector["bytes"]) for vector in load("mainline")["krpc_messages"]["vectors"]]
     got: Counter[SocketAddr] = Counter()
@@ -86,7 +86,7 @@ def test_five_minutes_of_hostile_datagrams(mode: str, rng: Random) -> None:
     sent: Counter[SocketAddr] = Counter()
     for (to, _), size in zip(core.sent, core.sizes, strict=True):
         sent[to] += size
-    assert sum(sent.values()) <= (FLOOD_S + 3.0) * 8_000  # what a node gives to all the world, with its burst
+    assert sum(sent.values()) <= (FLOOD_S + 3.0) * 8_000  # the global limit of a node, including its burst
     assert all(sent[sender] <= 3 * size for sender, size in got.items())
     strangers = set(got)
     assert not strangers & {contact.info.addr for contact in core.engine.table}
@@ -98,9 +98,10 @@ def test_five_minutes_of_hostile_datagrams(mode: str, rng: Random) -> None:
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_questions_of_a_look_up_are_bounded_whatever_sybils_invent(over: int) -> None:
-    """Each answer names two that are nearer, at networks of their own: the walk would never end.
+    """Each answer contains two nearer nodes in separate networks, so the lookup would never end.
 
-    Every second one refuses to answer, for 200 answers are an end of their own (``MAX_CANDIDATES``).
+    Every second node answers with an error, because 200 answers are a limit of their own
+    (``MAX_CANDIDATES``).
     """
     core = Wired(mode="client", node_id=node_id_of(key("1")), queries_per_s=10_000.0).quiet()
     liars = {addr(i): i for i in range(1, MAX_QUESTIONS + over + 1)}
@@ -123,7 +124,7 @@ def test_questions_of_a_look_up_are_bounded_whatever_sybils_invent(over: int) ->
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_bootstrap_addresses_are_bounded(over: int) -> None:
-    """A host name may resolve to anything."""
+    """A host name may resolve to any number of addresses."""
     core = Wired(mode="client", queries_per_s=10_000.0, max_in_flight=1_000)
     core.run(1.0)
     given = tuple(addr(i) for i in range(MAX_BOOTSTRAP_ADDRS + over))

@@ -70,7 +70,7 @@ def test_many_at_once_have_ids_of_their_own(rng: Random) -> None:
 
 
 class StuckRng(Random):
-    """Says every number twice."""
+    """Returns every number twice."""
 
     def getrandbits(self, k: int) -> int:
         self.count = getattr(self, "count", -1) + 1

@@ -25,7 +25,7 @@ HOST = "203.0.113.5"
 @given(st.lists(st.floats(0, 1.5), max_size=120), st.booleans())
 @settings(max_examples=100)
 def test_no_window_ever_holds_too_much(pauses: list[float], is_answer: bool) -> None:
-    """What keeps libtorrent from banning us: at most 5 in any second, 40 in any ten."""
+    """At most 5 queries in any second and 40 in any ten, because libtorrent bans faster senders."""
     limits, now, sent = SendLimits(CONFIG), 0.0, []
     for pause_s in pauses:
         now += pause_s / 4
@@ -47,7 +47,7 @@ def test_the_moment_that_is_named_is_the_first_allowed() -> None:
         assert limits.query_at(HOST, at) <= at
         limits.count_query(HOST, at)
         now = at
-    assert now > 45  # 200 at 40 in 10 s
+    assert now > 45  # 200 queries at 40 per 10 s
 
 
 def test_queries_share_a_budget_over_all_hosts() -> None:
@@ -56,7 +56,7 @@ def test_queries_share_a_budget_over_all_hosts() -> None:
         assert limits.query_at(addr(i).host, 0.0) == 0.0
         limits.count_query(addr(i).host, 0.0)
     assert 0.0 < limits.query_at(HOST, 0.0) < 0.02
-    assert limits.take_answer(HOST, 0.0)  # answers have a budget of their own
+    assert limits.take_answer(HOST, 0.0)  # answers have a limit of their own
 
 
 def test_hosts_are_forgotten_after_ten_seconds() -> None:
@@ -87,11 +87,11 @@ def test_new_limits_hold_at_once() -> None:
     assert limits.query_at(HOST, 0.5) == 1.0
 
 
-# --- serving -----------------------------------------------------------------------------------------------
+# --- serving ------------------------------------------------------------------------------------------------
 
 
 def test_who_asks_too_much_is_not_heard_for_five_minutes() -> None:
-    """libtorrent's rule: more than 50 in 10 s cost 300 s."""
+    """The same rule as libtorrent's: more than 50 queries in 10 s are ignored for 300 s."""
     limits = ServeLimits(CONFIG)
     assert all(limits.take_query(HOST, i / 10) for i in range(50))
     assert limits.take_query("203.0.113.6", 5.0)
@@ -126,7 +126,7 @@ def test_blocks_are_bounded(over: int) -> None:
 
 
 def test_bytes_have_a_budget() -> None:
-    """8 kB/s, and three seconds of it at once, as libtorrent."""
+    """8 kB/s with a burst of three seconds, like libtorrent."""
     limits = ServeLimits(CONFIG)
     assert all(limits.take_bytes(1_000, 0.0) for _ in range(24))
     assert not limits.take_bytes(1, 0.0)

@@ -47,7 +47,7 @@ def ask(lookup: Lookup, alpha: int = 8, now: float = 0.0) -> list[Candidate]:
     return lookup.advance(alpha, always, now)
 
 
-# --- whom to ask -------------------------------------------------------------------------------------------
+# --- choice of the next nodes -------------------------------------------------------------------------------
 
 
 def test_the_nearest_first_and_alpha_at_once() -> None:
@@ -65,7 +65,10 @@ def test_an_answer_makes_room_for_the_next() -> None:
 
 
 def test_who_has_been_overtaken_does_not_count() -> None:
-    """Alpha on top of the list: three nearer ones are asked although three far ones are still under way."""
+    """Only queries to the nearest nodes count towards alpha.
+
+    Nearer nodes are queried although queries to farther ones are still open.
+    """
     lookup = walk(100, 200, 300)
     far = ask(lookup, alpha=2)
     answer(lookup, far[0], 1, 2, 3)
@@ -161,7 +164,7 @@ def test_asked_again_it_has_answered_whatever_comes() -> None:
         assert lookup.closest(1) == [one]
 
 
-# --- limits ------------------------------------------------------------------------------------------------
+# --- limits -------------------------------------------------------------------------------------------------
 
 
 def test_who_may_not_be_asked_yet_is_waited_for() -> None:
@@ -214,7 +217,7 @@ def test_nodes_of_one_answer_are_bounded(over: int) -> None:
     assert len(lookup) == 1 + MAX_NODES_PER_ANSWER + min(over, 0)
 
 
-# --- whom to believe ---------------------------------------------------------------------------------------
+# --- trust in answers ---------------------------------------------------------------------------------------
 
 
 def told(lookup: Lookup, teller: SocketAddr, *nodes: NodeInfo) -> set[SocketAddr]:
@@ -271,7 +274,7 @@ def test_local_networks_and_an_open_mind_have_no_such_rule() -> None:
     assert len(tolerant) == 3
 
 
-# --- storing goals -----------------------------------------------------------------------------------------
+# --- goals of a write ---------------------------------------------------------------------------------------
 
 
 def finish(lookup: Lookup) -> Lookup:
@@ -292,7 +295,7 @@ def test_nor_do_nodes_of_few_regions() -> None:
     lookup = walk(goal=Goal(3, max_k=40, regions=5))
     for i in range(1, 20):
         lookup.add(at(f"{11 + (i // 4) * 4}.0.{i}.1", i))
-    assert len(finish(lookup).chosen()) == 16  # the fifth region begins there
+    assert len(finish(lookup).chosen()) == 16  # the 16th node is the first of the fifth region
 
 
 def test_but_only_up_to_a_bound() -> None:
@@ -307,18 +310,18 @@ def test_at_home_everybody_is_a_region() -> None:
     assert len(finish(lookup).chosen()) == 5
 
 
-# --- against a network that is known -----------------------------------------------------------------------
+# --- in a known network -------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("dead", [0.0, 0.3])
 def test_the_true_closest_are_found(dead: float, seed: int) -> None:
-    """A thousand nodes that each know their 8 best for any question; the dead answer nothing."""
+    """A thousand nodes that each return the 8 nearest nodes they know; dead nodes do not answer."""
     rng = Random(seed)
     everybody = {rng.getrandbits(ID_BITS): rng.random() >= dead for _ in range(1_000)}
     infos = {k: NodeInfo(node_id_of(k), addr(i)) for i, k in enumerate(everybody)}
     known = {k: rng.sample(list(everybody), 60) for k in everybody}
     near = sorted(everybody)
-    for i, k in enumerate(near):  # and its neighbours
+    for i, k in enumerate(near):  # and its neighbors
         known[k] += near[max(0, i - 20) : i + 20]
     wanted = rng.getrandbits(ID_BITS)
     lookup = walk(wanted=Target(node_id_of(wanted)))

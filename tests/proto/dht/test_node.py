@@ -1,4 +1,4 @@
-"""A whole node: its first minutes, its place in the network, and what holds whatever happens."""
+"""A complete node: its first minutes, its place in the network, and its invariants."""
 
 from __future__ import annotations
 
@@ -28,7 +28,6 @@ from kukuri_sidecar.proto.dht.events import (
     GetImmutable,
     GetMutable,
     GetPeers,
-    LookAround,
     LookupFinished,
     LookupId,
     ModeChanged,
@@ -36,6 +35,7 @@ from kukuri_sidecar.proto.dht.events import (
     NodeIdChanged,
     OtherFamilyHeard,
     Policy,
+    ProbeConnectivity,
     PublicAddressSeen,
     PublicAddressVoted,
     PutImmutable,
@@ -68,7 +68,7 @@ def test_it_is_a_core() -> None:
     assert core.deadline() > 0
 
 
-# --- the first minutes -------------------------------------------------------------------------------------
+# --- the first minutes --------------------------------------------------------------------------------------
 
 
 def test_the_first_thing_is_a_walk_home_through_saved_and_bootstrap_nodes() -> None:
@@ -95,7 +95,7 @@ def test_a_new_node_fills_its_far_buckets_next() -> None:
             assert isinstance(query.args, krpc.FindNode)
             targets[query.args.target] = None
     assert [shared_bits(key_of(target), key_of(OWN)) for target in list(targets)[:WARM_WALKS]] == [0, 1, 2]
-    assert core.told(LookupFinished) == []  # these are our own business
+    assert core.told(LookupFinished) == []  # internal lookups cause no events
 
 
 def test_when_nobody_answers_fresh_addresses_are_wanted_ever_more_seldom() -> None:
@@ -115,11 +115,11 @@ def test_fresh_addresses_are_asked_at_once() -> None:
     core.run(0.1)
     assert [to for to, _ in core.queries()] == [addr(7)]
     core.run(200.0)
-    assert {to for to, _ in core.queries()} == {addr(7)}  # again and again: it is the bootstrap list now
+    assert {to for to, _ in core.queries()} == {addr(7)}  # repeatedly: it is the bootstrap list now
 
 
 def test_addresses_that_come_one_after_the_other_are_all_asked() -> None:
-    """As names resolve, some sooner, some later, and the first walk has begun."""
+    """Names resolve at different times, some after the first lookup has started."""
     core = Wired()
     core.run(0.1)
     for i in (7, 8, 9):
@@ -176,10 +176,10 @@ def test_a_quiet_node_is_cheap() -> None:
 
 def test_a_look_around_asks_a_few_and_remembers_who_is_silent() -> None:
     core = Wired(bootstrap=[addr(900), addr(901)]).quiet()
-    core.do(LookAround())
+    core.do(ProbeConnectivity())
     assert [to for to, _ in core.queries(krpc.Ping)] == [addr(900), addr(901)]
     core.know(*(info(i) for i in range(1, 9)))
-    core.do(LookAround())
+    core.do(ProbeConnectivity())
     asked = core.queries(krpc.Ping)
     assert len({to.host for to, _ in asked}) == len(asked) == MAX_LOOKS
     core.run(FIRST_TIMEOUT_S)
@@ -197,7 +197,7 @@ def test_silent_hosts_are_bounded(over: int) -> None:
     assert len(core.core.silent_hosts) == min(MAX_SILENT + over, MAX_SILENT)
 
 
-# --- what it takes along -----------------------------------------------------------------------------------
+# --- saved state --------------------------------------------------------------------------------------------
 
 
 def test_good_nodes_are_saved_and_a_new_core_starts_from_them() -> None:
@@ -221,11 +221,11 @@ def test_saved_nodes_are_bounded(over: int) -> None:
     assert len(core.core.saved(1.0).nodes) == min(present, MAX_SAVED_NODES)
 
 
-# --- its place in the network ------------------------------------------------------------------------------
+# --- its place in the network -------------------------------------------------------------------------------
 
 
 def hear_ip(core: Wired, seen: SocketAddr, voters: range) -> None:
-    """Let voters answer pings of ours and say how they see us."""
+    """Let nodes answer our pings and report the address they see us at."""
     for i in voters:
         assert core.engine._client.ping(addr(i), None, None, core.now)
         core._take([SendDatagram(e.to, encode(e.message)) for e in core.engine._outbox.drain()])  # type: ignore[union-attr,arg-type]
@@ -234,16 +234,16 @@ def hear_ip(core: Wired, seen: SocketAddr, voters: range) -> None:
 
 
 def test_our_address_is_voted_and_our_id_follows() -> None:
-    """BEP 42: the id must fit the address that others see."""
+    """BEP 42: the id must match the address that others see."""
     core = Wired(node_id=node_id_of(12_345)).quiet()
     hear_ip(core, US, range(3))
     assert core.told(PublicAddressVoted) == [PublicAddressVoted(US.host, US.port)]
     (changed,) = core.told(NodeIdChanged)
     assert is_secure(changed.node_id, US.host)
     assert core.core.status(0.0).node_id == changed.node_id
-    assert len(core.engine.table) == 3  # its contacts came along
+    assert len(core.engine.table) == 3  # the contacts are kept
     core.run(0.0)
-    assert core.queries(krpc.FindNode)  # and it meets its new neighbours
+    assert core.queries(krpc.FindNode)  # it looks up its new neighbors
     hear_ip(core, US, range(3, 6))
     assert core.told(NodeIdChanged) == core.told(PublicAddressVoted) == []
 
@@ -285,8 +285,8 @@ def test_another_network_voids_what_was_learnt() -> None:
     core.queries()
     core.do(NetworkChanged())
     core.run(0.0)
-    assert core.queries(krpc.FindNode)  # a walk home
-    assert len(core.engine.table) == 1  # contacts are not ours to lose
+    assert core.queries(krpc.FindNode)  # a lookup of our own id
+    assert len(core.engine.table) == 1  # the contacts are kept
     assert core.told(ModeChanged) == []
 
 
@@ -306,7 +306,7 @@ def test_everything_can_be_set_while_it_runs() -> None:
 
 
 def test_own_bootstrap_nodes_make_a_network_of_ones_own() -> None:
-    """Nothing else is ever contacted: there is no built-in list."""
+    """There is no built-in list of bootstrap nodes, so nothing else is ever contacted."""
     core = Wired(bootstrap=[SocketAddr("10.0.0.1", 6881)])
     core.run(600.0)
     assert {to for to, _ in core.queries()} == {SocketAddr("10.0.0.1", 6881)}
@@ -323,7 +323,7 @@ def test_status_counts() -> None:
     assert status.counters.queries == 0  # a snapshot
 
 
-# --- whatever happens --------------------------------------------------------------------------------------
+# --- invariants ---------------------------------------------------------------------------------------------
 
 NODES = [info(i) for i in range(1, 30)] + [
     NodeInfo(node_id_of(key("1", i)), addr(100 + i)) for i in range(30)
@@ -345,7 +345,7 @@ controls = st.one_of(
     st.builds(AddNodes, st.lists(senders, max_size=3).map(tuple), st.booleans()),
     st.builds(PublicAddressSeen, st.sampled_from([US, addr(1), SocketAddr("10.0.0.1", 5)])),
     st.just(NetworkChanged()),
-    st.just(LookAround()),
+    st.just(ProbeConnectivity()),
     st.builds(
         Reconfigure,
         st.sampled_from(
@@ -367,7 +367,7 @@ datagrams = st.builds(
         damaged(ds.messages.map(encode)),
     ),
 )
-# An answer to the n-th open question, with what the strategy draws; or time.
+# An answer to the n-th open query, with fields drawn by the strategy; or a pause.
 replies = st.tuples(st.just("reply"), st.integers(0, 9), ds.responses)
 passing = st.floats(0, 1_000).map(lambda pause_s: ("pass", pause_s / 10))
 steps = st.lists(commands | controls | datagrams | replies | passing, max_size=30)
@@ -375,7 +375,7 @@ Step = object
 
 
 class Player:
-    """Plays steps on a core and checks what must always hold."""
+    """Applies the steps to a core and checks the invariants."""
 
     def __init__(self, seed: int) -> None:
         self.core = DhtCore(
@@ -424,7 +424,7 @@ class Player:
     def take(self, effects: list[DhtEffect], started: LookupId | None = None) -> None:
         for effect in effects:
             if isinstance(effect, SendDatagram):
-                message = decode(effect.data)  # what we write, everybody can read
+                message = decode(effect.data)  # every message we send can be decoded
                 assert effect.to.port
                 if isinstance(message, Query):
                     assert len(message.tid) == 4
@@ -445,7 +445,7 @@ class Player:
 @given(steps, st.integers(0, 3))
 @settings(max_examples=60, suppress_health_check=[HealthCheck.too_slow], deadline=None)
 def test_arbitrary_events_keep_the_invariants(given_steps: list[Step], seed: int) -> None:
-    """Nothing raises, every bound holds, time moves on, and every look-up ends exactly once."""
+    """No exception, no exceeded bound, no deadline in the past, and every lookup ends exactly once."""
     player = Player(seed)
     for step in given_steps:
         player.play(step)

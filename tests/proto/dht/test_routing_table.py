@@ -32,7 +32,7 @@ def table(*keys: int, now: float = 0.0) -> RoutingTable:
 
 
 def local(node_key: int, i: int) -> NodeInfo:
-    """A node at a private address, where every id complies with BEP 42."""
+    """Return a node at a private address, where every id complies with BEP 42."""
     return NodeInfo(node_id_of(node_key), SocketAddr(f"10.{i >> 16}.{i >> 8 & 255}.{i & 255}", 6881))
 
 
@@ -43,7 +43,7 @@ def bucket(index: int, count: int, rtt_s: float = RTT) -> RoutingTable:
     return made
 
 
-# --- who gets in -------------------------------------------------------------------------------------------
+# --- admission ----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("index", [0, 1, 2, 3, 4, 20])
@@ -73,7 +73,7 @@ def test_an_id_at_another_address_is_believed_only_when_the_old_one_fails() -> N
 
 @pytest.mark.parametrize(("complies", "limit"), [(True, 2), (False, 1)])
 def test_contacts_of_one_address(complies: bool, limit: int, rng: Random) -> None:
-    """As many ids as configured if BEP 42 allows them there, else one (pubky mainline node.rs)."""
+    """As many ids as configured if they comply with BEP 42, else one (pubky mainline node.rs)."""
     made = RoutingTable(OWN, 2)
     for port in range(1, 30):
         node_id = make_node_id("203.0.113.5" if complies else None, rng)
@@ -95,13 +95,13 @@ def test_contacts_of_one_address(complies: bool, limit: int, rng: Random) -> Non
     ],
 )
 def test_a_public_network_has_one_place_in_a_bucket(hosts: list[str], places: int) -> None:
-    """Else who has one /24 fills the buckets of a whole neighbourhood around a key."""
+    """Otherwise the owner of a single /24 could fill the buckets of all nodes around a key."""
     made = RoutingTable(OWN, 8)
     for tail, host in enumerate(hosts):
         made.confirm(NodeInfo(node_id_of(key("1", tail)), SocketAddr(host, 6881)), 0.0, RTT)
     assert len(made) == places
     made.confirm(NodeInfo(node_id_of(key("01")), SocketAddr(hosts[0], 6882)), 0.0, RTT)
-    assert len(made) == places + (hosts[0] == "10.0.0.5")  # of one address, only who complies has more
+    assert len(made) == places + (hosts[0] == "10.0.0.5")  # only BEP 42 ids share an address
 
 
 def test_a_full_bucket_prefers_the_failing_to_lose(rng: Random) -> None:
@@ -137,7 +137,7 @@ def test_a_full_bucket_lets_the_much_faster_in(old_s: float, new_s: float, gets_
     assert (made.find(newcomer) is not None) is gets_in
 
 
-# --- spares ------------------------------------------------------------------------------------------------
+# --- replacement nodes --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
@@ -151,11 +151,11 @@ def test_spares_are_bounded(over: int) -> None:
 def test_hearing_of_a_node_is_worth_a_ping_while_there_is_room() -> None:
     made = bucket(4, BUCKET_SIZE - 1)
     assert made.hear(local(key("00001", 100), 100))
-    assert not made.hear(local(key("00001", 1), 1))  # a contact already
+    assert not made.hear(local(key("00001", 1), 1))  # already a contact
     full = bucket(4, BUCKET_SIZE)
     assert not full.hear(local(key("00001", 100), 100))
     full.fail(local(key("00001", 1), 1), 1.0)
-    assert len(full) == BUCKET_SIZE - 1  # the spare may have its place
+    assert len(full) == BUCKET_SIZE - 1  # the replacement node may take the slot
     assert full.take_spare() == local(key("00001", 100), 100)
     assert full.take_spare() is None
 
@@ -166,10 +166,10 @@ def test_a_spare_that_does_not_answer_is_forgotten() -> None:
     made.hear(spare)
     made.fail(spare, 1.0)
     assert made.take_spare() is None
-    made.fail(local(key("0" * 150 + "1", 5), 5), 1.0)  # nobody ever heard of it
+    made.fail(local(key("0" * 150 + "1", 5), 5), 1.0)  # an unknown node
 
 
-# --- failures ----------------------------------------------------------------------------------------------
+# --- failures -----------------------------------------------------------------------------------------------
 
 
 def test_without_a_spare_a_contact_goes_after_three_failures() -> None:
@@ -177,7 +177,7 @@ def test_without_a_spare_a_contact_goes_after_three_failures() -> None:
     for _ in range(MAX_FAILURES - 1):
         made.fail(info(5, 0), 1.0)
     assert len(made) == 1
-    made.confirm(info(5, 0), 2.0, RTT)  # it answers after all
+    made.confirm(info(5, 0), 2.0, RTT)  # it does answer
     for _ in range(MAX_FAILURES):
         assert len(made) == 1
         made.fail(info(5, 0), 3.0)
@@ -205,7 +205,7 @@ def test_the_stalest_is_checked_first() -> None:
     assert RoutingTable(OWN, 8).stalest() is None
 
 
-# --- closest -----------------------------------------------------------------------------------------------
+# --- closest ------------------------------------------------------------------------------------------------
 
 keys = st.integers(0, (1 << ID_BITS) - 1) | st.integers(0, 40).map(lambda shift: 1 << ID_BITS - 1 - shift)
 
@@ -232,7 +232,7 @@ def test_failing_contacts_come_last() -> None:
 
 def test_the_farthest_sparse_bucket_is_named() -> None:
     assert RoutingTable(OWN, 8).sparse_prefix() is None
-    assert bucket(2, 3).sparse_prefix() == 0  # nothing in 0 and 1, contacts in 2
+    assert bucket(2, 3).sparse_prefix() == 0  # buckets 0 and 1 are empty, bucket 2 has contacts
     made = bucket(0, 4)
     made.confirm(local(1, 1_000), 0.0, RTT)
     assert made.sparse_prefix() == 1

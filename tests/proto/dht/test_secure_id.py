@@ -25,7 +25,7 @@ def test_bep_42(vector: Any) -> None:
 def test_own_ids_comply(host: str, rng: Random) -> None:
     ids = [make_node_id(host, rng) for _ in range(200)]
     assert all(is_secure(node_id, host) for node_id in ids)
-    assert len({node_id[:3] for node_id in ids}) >= 8  # the three random bits
+    assert len({node_id[:3] for node_id in ids}) >= 8  # three random bits
     assert len(set(ids)) == 200
     assert not is_secure(ids[0], "198.51.100.77")
 

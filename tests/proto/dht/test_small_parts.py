@@ -13,7 +13,7 @@ from kukuri_sidecar.proto.dht.closest_cache import ClosestCache
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of, node_id_of, shared_bits
 from kukuri_sidecar.proto.dht.mode import MAX_CONTACTED, UP_S, ModeKeeper
 from kukuri_sidecar.proto.dht.network_size import ASSUMED_NODES, SAMPLES, NetworkSize
-from kukuri_sidecar.proto.dht.proofs import Proofs
+from kukuri_sidecar.proto.dht.proofs import ValidatedAddresses
 from kukuri_sidecar.proto.dht.rtt import FIRST_TIMEOUT_S, MAX_TIMEOUT_S, MIN_TIMEOUT_S, RttEstimator
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target
@@ -26,7 +26,7 @@ def test_distance() -> None:
     assert shared_bits(7, 7) == ID_BITS
 
 
-# --- rtt ---------------------------------------------------------------------------------------------------
+# --- rtt ----------------------------------------------------------------------------------------------------
 
 
 def test_the_first_wait_is_a_guess_and_then_it_follows_the_samples() -> None:
@@ -45,7 +45,7 @@ def test_the_first_wait_is_a_guess_and_then_it_follows_the_samples() -> None:
 
 
 def test_a_burst_whose_slow_answers_come_last_teaches_what_its_samples_say(rng: Random) -> None:
-    """After every look-up we waited a fifth too long for the dead: only the last few answers counted."""
+    """Regression: only the last answers of a lookup counted, so timeouts were a fifth too long."""
     mixed, sorted_ = RttEstimator(), RttEstimator()
     for _ in range(20):
         burst = [rng.lognormvariate(-2.1, 0.6) for _ in range(24)]
@@ -55,7 +55,7 @@ def test_a_burst_whose_slow_answers_come_last_teaches_what_its_samples_say(rng: 
     assert sorted_.timeout_s == pytest.approx(mixed.timeout_s, rel=0.15)
 
 
-# --- network_size ------------------------------------------------------------------------------------------
+# --- network_size -------------------------------------------------------------------------------------------
 
 
 def target(number: int) -> Target:
@@ -82,7 +82,7 @@ def test_few_nodes_say_nothing_about_the_size() -> None:
     size.observe(target(1), list(range(1, 8)))
     assert size.nodes is None
     assert size.expected_distance(20) == 20 * (1 << ID_BITS) // (ASSUMED_NODES + 1)
-    size.observe(target(1), [0] * 8)  # whoever sits on the target eight times
+    size.observe(target(1), [0] * 8)  # an attacker with eight ids equal to the target
     assert size.nodes is not None
 
 
@@ -104,7 +104,7 @@ def test_sybils_around_a_key_that_is_looked_up_again_and_again_change_nothing() 
     assert size.nodes == 1 << 10
 
 
-# --- address_vote ------------------------------------------------------------------------------------------
+# --- address_vote -------------------------------------------------------------------------------------------
 
 US, OTHER = SocketAddr("198.51.100.4", 4001), SocketAddr("203.0.113.9", 4001)
 
@@ -156,7 +156,7 @@ def test_who_knows_for_certain_settles_it_until_the_network_disagrees() -> None:
     assert vote.host == OTHER.host
 
 
-# --- closest_cache -----------------------------------------------------------------------------------------
+# --- closest_cache ------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
@@ -178,12 +178,12 @@ def test_the_cache_forgets() -> None:
     assert len(cache) == 0
 
 
-# --- proofs ------------------------------------------------------------------------------------------------
+# --- proofs -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_proven_addresses_are_bounded(over: int) -> None:
-    proven, count = Proofs(), proofs.MAX_PROVEN + over
+    proven, count = ValidatedAddresses(), proofs.MAX_PROVEN + over
     for i in range(count):
         proven.add(addr(i), 0.0)
     assert len(proven) == min(count, proofs.MAX_PROVEN)
@@ -191,21 +191,21 @@ def test_proven_addresses_are_bounded(over: int) -> None:
 
 
 def test_a_proof_is_for_one_port_and_ten_minutes() -> None:
-    proven = Proofs()
+    proven = ValidatedAddresses()
     proven.add(addr(1), 5.0)
     assert proven.holds(addr(1), 604.9)
     assert not proven.holds(addr(1), 605.0)
     assert not proven.holds(addr(1, port=7), 6.0)
 
 
-# --- mode --------------------------------------------------------------------------------------------------
+# --- mode ---------------------------------------------------------------------------------------------------
 
 
 def test_strangers_from_three_networks_make_a_server_after_ten_minutes() -> None:
     mode = ModeKeeper("auto")
     assert not mode.is_serving
     mode.contacted(addr(9).host)
-    for i in (1, 1, 2, 9, 9):  # two strangers, and one whom we wrote to
+    for i in (1, 1, 2, 9, 9):  # two unknown nodes, and one that we contacted first
         assert not mode.asked_by(addr(i).host, 0.0)
     assert not mode.asked_by(addr(3).host, UP_S - 0.1)
     assert not mode.is_serving

@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 
 
 def place(distance: int) -> Target:
-    """A target at this distance from us."""
+    """Return a target at this distance from us."""
     return Target(node_id_of(distance))
 
 
@@ -26,27 +26,27 @@ def item(seq: int, value: bytes = b"5:hello") -> MutableItem:
     return sign_item(SECRET, Encoded(value), seq)
 
 
-# --- items -------------------------------------------------------------------------------------------------
+# --- items --------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
     ("new", "cas", "code"),
     [
         (item(7), None, None),
-        (item(6), None, None),  # the same again: it only lives longer
+        (item(6), None, None),  # the same item again: only its expiry changes
         (item(6, b"5:other"), None, ErrorCode.SEQ_TOO_OLD),
         (item(5), None, ErrorCode.SEQ_TOO_OLD),
         (item(7), 6, None),
         (item(6), 6, None),
         (item(7), 5, ErrorCode.CAS_MISMATCH),
-        (item(5), 5, ErrorCode.CAS_MISMATCH),  # both wrong: cas is looked at first
+        (item(5), 5, ErrorCode.CAS_MISMATCH),  # both are wrong: cas is checked first
         (item(5), 6, ErrorCode.SEQ_TOO_OLD),
     ],
 )
 def test_what_may_replace_seq_6(new: MutableItem, cas: int | None, code: ErrorCode | None) -> None:
-    """The rules of libtorrent and mainline (mainline-dht.md 3.5)."""
+    """The same rules as in libtorrent and mainline."""
     store = ItemStore(10)
-    assert store.put_mutable(item(6), 99, OWN, 0.0) is None  # nothing there: cas means nothing
+    assert store.put_mutable(item(6), 99, OWN, 0.0) is None  # with nothing stored, cas has no effect
     assert store.put_mutable(new, cas, OWN, 100.0) is code
     stored = store.get(item(6).target, 100.0)
     assert stored is not None
@@ -79,7 +79,7 @@ def test_a_full_store_keeps_what_is_nearest_to_us() -> None:
         assert store.put_immutable(place(distance), HELLO, OWN, 0.0) is None
     assert store.get(place(9), 1.0) is None
     assert store.put_immutable(place(6), HELLO, OWN, 0.0) is ErrorCode.SERVER
-    assert store.put_immutable(place(5), HELLO, OWN, 0.0) is None  # it is there already
+    assert store.put_immutable(place(5), HELLO, OWN, 0.0) is None  # it is already stored
 
 
 def test_a_store_of_size_zero_stores_nothing() -> None:
@@ -89,7 +89,7 @@ def test_a_store_of_size_zero_stores_nothing() -> None:
     assert PeerStore(5, 5, 0).announce(place(1), addr(1), OWN, 0.0) is ErrorCode.SERVER
 
 
-# --- peers -------------------------------------------------------------------------------------------------
+# --- peers --------------------------------------------------------------------------------------------------
 
 
 def test_peers_live_for_half_an_hour_after_their_last_announcement(rng: Random) -> None:
@@ -113,7 +113,7 @@ def test_peers_are_bounded_in_three_ways(over: int, rng: Random) -> None:
     for i in range(5 + over):
         per_infohash.announce(place(1), addr(i), OWN, 0.0)
     assert per_infohash.total == 5 + min(over, 0)
-    assert (addr(0) in per_infohash.peers(place(1), 9, rng, 1.0)) is (over <= 0)  # the oldest goes
+    assert (addr(0) in per_infohash.peers(place(1), 9, rng, 1.0)) is (over <= 0)  # the oldest is dropped
     infohashes = PeerStore(5, 5, 100)
     for i in range(5 + over, 0, -1):
         infohashes.announce(place(i), addr(i), OWN, 0.0)
@@ -149,7 +149,7 @@ def test_a_sample_of_infohashes_and_peers(rng: Random) -> None:
     assert len(set(peers.peers(place(1), 20, rng, 1.0))) == 20
 
 
-# --- both --------------------------------------------------------------------------------------------------
+# --- both ---------------------------------------------------------------------------------------------------
 
 
 def test_the_sweep_runs_while_there_is_something() -> None:

@@ -60,7 +60,7 @@ def holding(found: MutableItem, **change: Any) -> krpc.Response:
     return krpc.Response(b"aaaa", info(1).node_id, **(fields | change))
 
 
-# --- items -------------------------------------------------------------------------------------------------
+# --- items --------------------------------------------------------------------------------------------------
 
 
 def test_always_a_seq_in_the_question() -> None:
@@ -77,7 +77,7 @@ def test_each_newer_item_is_reported_once() -> None:
     assert task.read(node(2), holding(item(5))) is None
     assert task.read(node(2), holding(item(4))) is None
     assert task.read(node(3), holding(item(6))) == ItemFound(ID, item(6), node(3).addr)
-    assert task.read(node(3), holding(item(6, b"5:world"))) is not None  # the tie has a winner
+    assert task.read(node(3), holding(item(6, b"5:world"))) is not None  # the larger value wins
     assert task.read(node(3), holding(item(6))) is None
     assert not task.is_satisfied
 
@@ -90,7 +90,7 @@ def test_the_first_policy_is_satisfied_by_one() -> None:
 
 
 def test_every_variant_is_reported_once_whatever_its_seq() -> None:
-    """Many write a slot of scheme tracker: all with one seq, each node keeps the first that came."""
+    """In scheme tracker many peers write to one slot with one seq, and each node stores the first item."""
     task = ItemTask(GetMutable(ID, KEY, policy=Policy.EVERY))
     variants = [item(5, b"1:b"), item(5, b"1:a"), item(5, b"1:c"), item(4, b"1:a"), item(6, b"1:a")]
     for found in variants:
@@ -98,7 +98,7 @@ def test_every_variant_is_reported_once_whatever_its_seq() -> None:
     for found in variants:
         assert task.read(node(2), holding(found)) is None
     assert task.read(node(), holding(item(5, b"1:d"), signature=bytes(64))) is None
-    assert task.read(node(), holding(item(5, b"1:d"))) is not None  # the forgery took no place
+    assert task.read(node(), holding(item(5, b"1:d"))) is not None  # the forged item counted for nothing
     assert not task.is_satisfied
 
 
@@ -125,7 +125,7 @@ def test_variants_of_an_item_are_bounded(over: int) -> None:
     ],
 )
 def test_nothing_is_believed_without_a_signature(change: dict[str, Any]) -> None:
-    """The walk goes on as if nothing had been there (mainline-dht.md section 0.3)."""
+    """The lookup continues as if the answer had contained no item."""
     task = ItemTask(GetMutable(ID, KEY, policy=Policy.FIRST))
     assert task.read(node(), holding(item(5), **change)) is None
     assert not task.is_satisfied
@@ -153,7 +153,7 @@ def test_only_what_exceeds_the_known_seq() -> None:
 def test_a_seq_without_a_value_is_asked_for_again(
     known: int | None, seq: int | None, second: krpc.Get | None
 ) -> None:
-    """By the token if a node of ours held it back; without a seq if 0 did not exceed our 0."""
+    """With the returned token if the node held the value back; without seq if the item's seq is 0."""
     task = ItemTask(GetMutable(ID, KEY, newer_than=known))
     only_seq = krpc.Response(b"aaaa", info(1).node_id, seq=seq, token=b"token")
     assert task.second_question(node(), only_seq) == second
@@ -182,7 +182,7 @@ def test_a_put_reports_what_is_newer_and_notes_who_has_it_already() -> None:
     assert not task.is_satisfied
 
 
-# --- values ------------------------------------------------------------------------------------------------
+# --- values -------------------------------------------------------------------------------------------------
 
 
 def test_a_value_must_have_the_hash() -> None:
@@ -212,7 +212,7 @@ def test_a_value_is_put_under_its_hash() -> None:
     assert task.read(node(), krpc.Response(b"aaaa", info(1).node_id, value=HELLO)) is None
 
 
-# --- peers -------------------------------------------------------------------------------------------------
+# --- peers --------------------------------------------------------------------------------------------------
 
 
 def peers(*found: SocketAddr) -> krpc.Response:
@@ -235,7 +235,7 @@ def test_new_peers_that_can_exist_are_reported() -> None:
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "10.0.0.1", "192.168.7.7", "172.16.0.1", "169.254.1.1"])
 def test_the_public_network_names_no_peer_in_our_own(host: str) -> None:
-    """Who announces a private address could have us dial machines behind our own router."""
+    """Otherwise an attacker could make us dial machines behind our own router."""
     task, inside = PeersTask(GetPeers(ID, HERE)), SocketAddr(host, 80)
     assert task.read(node(), peers(inside)) is None
     neighbour = Candidate(SocketAddr("10.9.9.9", 6881), None, 1, 0)

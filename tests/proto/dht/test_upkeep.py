@@ -16,10 +16,10 @@ from kukuri_sidecar.proto.dht.upkeep import (
     WALK_S,
     WARM_WALKS,
     Check,
+    LookUpOwnId,
+    RefreshBucket,
     Try,
     Upkeep,
-    WalkHome,
-    WalkInto,
 )
 
 
@@ -33,17 +33,17 @@ def table(*keys: int) -> RoutingTable:
 def test_at_once_a_walk_home_and_then_into_the_far_buckets(rng: Random) -> None:
     upkeep, known = Upkeep(rng), table(1)
     assert upkeep.deadline() == -inf
-    assert upkeep.due(known, 7.0) == WalkHome()
+    assert upkeep.due(known, 7.0) == LookUpOwnId()
     assert upkeep.due(known, 7.0) is None
     assert not upkeep.walked_home(5, 8.0)
     walks, now = [], 8.0
     while len(walks) < WARM_WALKS:
         now = upkeep.deadline()
-        if isinstance(chore := upkeep.due(known, max(now, 8.0)), WalkInto):
+        if isinstance(chore := upkeep.due(known, max(now, 8.0)), RefreshBucket):
             walks.append(chore.index)
     assert walks == [0, 1, 2]
     assert now <= 8.0 + WARM_WALKS * CHECK_SPACING_S
-    assert not upkeep.walked_home(5, now)  # and not once more
+    assert not upkeep.walked_home(5, now)  # the lookup of our own id is not repeated
 
 
 def test_every_fifteen_minutes_again_but_not_all_at_once(rng: Random) -> None:
@@ -59,7 +59,7 @@ def test_every_fifteen_minutes_again_but_not_all_at_once(rng: Random) -> None:
 def test_who_meets_nobody_tries_again_sooner_and_then_ever_later(rng: Random) -> None:
     upkeep, now, pauses = Upkeep(rng), 0.0, []
     for _ in range(12):
-        while upkeep.due(table(), now) != WalkHome():
+        while upkeep.due(table(), now) != LookUpOwnId():
             now = upkeep.deadline()
         assert upkeep.walked_home(0, now)
         pauses.append(upkeep._home_at - now)
@@ -102,7 +102,7 @@ def test_a_sparse_bucket_is_walked_into(rng: Random) -> None:
     known = table(1)
     upkeep = rested(known, rng)
     upkeep._warm_walks, upkeep._into_at = 0, 50.0
-    assert upkeep.due(known, 50.0) == WalkInto(0)
+    assert upkeep.due(known, 50.0) == RefreshBucket(0)
     assert upkeep.due(known, 50.0) is None
     full = RoutingTable(OWN, 8)
     upkeep._into_at = 60.0
@@ -115,7 +115,7 @@ def test_a_restart_begins_anew(restart_at: float, rng: Random) -> None:
     upkeep, known = Upkeep(rng), table(1)
     upkeep.due(known, 0.0)
     upkeep.restart(restart_at)
-    assert upkeep.due(known, restart_at) == WalkHome()
+    assert upkeep.due(known, restart_at) == LookUpOwnId()
 
 
 @given(

@@ -1,4 +1,4 @@
-"""Who gets a payload where an announcement would do."""
+"""Neighbors that get a full payload although an announcement would be enough."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ def test_a_second_brings_so_many_bytes(pause_s: float, chosen: tuple[bytes, ...]
 
 
 def test_whatever_is_too_frequent_is_never_copied() -> None:
-    """A second has room for three and a third: of twice as many none is copied, until it is calm again."""
+    """The budget allows about three copies of this size a second. At twice that rate no message is copied.
+
+    Copies resume when the rate has fallen.
+    """
     budget, content = copies(), bytes(1_000 - FRAME_BYTES)
     busy = [budget.choose(LAZY, content, number * 0.15) for number in range(100)]
     assert busy[20:] == [()] * 80

@@ -37,11 +37,11 @@ from kukuri_sidecar.wire.ids import EndpointId
 HIGH, LOW = Priority.HIGH, Priority.LOW
 ME = 0
 OUR_DATA = b"here"
-SETTLED = replace(MembershipConfig(), first_shuffle_s=inf)  # a shuffle a minute, as of full views
+SETTLED = replace(MembershipConfig(), first_shuffle_s=inf)  # one shuffle a minute, as with a full view
 
 
 class Script:
-    """HyParView of peer 0, driven by peer numbers."""
+    """The HyParView state of peer 0, driven by peer numbers."""
 
     def __init__(self, config: MembershipConfig | None = None, *, active: Iterable[int] = ()) -> None:
         self.policy = PeerPolicy({}, {})
@@ -58,7 +58,7 @@ class Script:
             now=0.0,
         )
         for number in active:
-            self.got(number, Neighbor(LOW, None), now=-100.0)  # long ago: no answer is fresh
+            self.got(number, Neighbor(LOW, None), now=-100.0)  # long ago, so that no answer counts as recent
 
     def got(self, number: int, message: SwarmMessage, now: float = 0.0) -> list[GossipEffect]:
         out: list[GossipEffect] = []
@@ -82,7 +82,7 @@ class Script:
         return out
 
     def know(self, numbers: Iterable[int], source: int = 99) -> None:
-        """Put peers into the passive view without any request going out."""
+        """Add peers to the passive view without sending a request."""
         for number in numbers:
             self.state._add_passive(peer_id(number), None, peer_id(source), [])
 
@@ -107,7 +107,7 @@ def info(number: int, data: bytes | None = None) -> PeerInfo:
     return PeerInfo(peer_id(number), data)
 
 
-# --- join -------------------------------------------------------------------------------------------------
+# --- join ---------------------------------------------------------------------------------------------------
 
 
 def test_join_asks_every_peer_once_and_records_no_neighbor() -> None:
@@ -118,7 +118,7 @@ def test_join_asks_every_peer_once_and_records_no_neighbor() -> None:
 
 
 def test_whoever_was_a_member_asks_to_be_a_neighbor_and_does_not_join() -> None:
-    """A Join's walks would make it a newcomer to many, and a newcomer is not told what it missed."""
+    """Join starts random walks that mark us as new to the topic, and new members get no missed messages."""
     script = Script(active=[1])
     script.closed(1)
     script.wait(5.0)
@@ -164,19 +164,19 @@ def test_a_join_evicts_somebody_when_the_view_is_full() -> None:
     assert [type(m) for m in sent_to(effects, number)] == [ShuffleReply, Disconnect]
     assert sent_to(effects, number)[1] == Disconnect(alive=True)
     assert DropPeer(victim, TOPIC) in effects
-    assert number in script.passive  # it lives: it may come back
+    assert number in script.passive  # it is alive, so it stays a candidate
     assert len(script.active) == 5
     assert 9 in script.active
 
 
 def test_a_neighbor_that_joins_again_is_answered_again() -> None:
-    """It has restarted: upstream's test "reconnect after leave" depends on this."""
+    """The peer has restarted; iroh-gossip's test "reconnect after leave" requires this."""
     script = Script(active=[9])
     assert sent_to(script.got(9, Join(None)), 9) == [Neighbor(HIGH, OUR_DATA)]
     assert script.active == [9]
 
 
-# --- forward join -----------------------------------------------------------------------------------------
+# --- forward join -------------------------------------------------------------------------------------------
 
 
 def test_a_walk_for_a_neighbor_renews_the_link() -> None:
@@ -185,13 +185,13 @@ def test_a_walk_for_a_neighbor_renews_the_link() -> None:
 
 
 def test_at_the_end_of_the_walk_the_newcomer_is_asked_but_not_yet_a_neighbor() -> None:
-    """Upstream's deviation from the paper: unreachable peers never enter the view."""
+    """Deviation from the paper, as in iroh-gossip: unreachable peers never enter the active view."""
     script = Script(active=[1, 2])
     assert sent_to(script.got(1, ForwardJoin(info(9), 0)), 9) == [Neighbor(HIGH, OUR_DATA)]
     assert (script.active, script.pending) == ([1, 2], [9])
     effects = script.got(9, Neighbor(HIGH, None))
     assert script.active == [1, 2, 9]
-    assert sent_to(effects, 9) == []  # that was the answer
+    assert sent_to(effects, 9) == []  # this was the response to our request
 
 
 @pytest.mark.parametrize("active", [[], [1]])
@@ -230,10 +230,10 @@ def test_walks_make_us_ask_ten_peers_at_once_at_most(count: int) -> None:
     for number in range(100, 100 + count):
         script.got(1, ForwardJoin(info(number), 0))
     assert len(script.pending) == min(count, 10)
-    assert len(script.passive) == count - min(count, 10)  # the rest is remembered
+    assert len(script.passive) == count - min(count, 10)  # the others are kept in the passive view
 
 
-# --- neighbor ---------------------------------------------------------------------------------------------
+# --- neighbor -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("priority", [HIGH, LOW])
@@ -245,7 +245,7 @@ def test_a_request_is_accepted_and_answered_while_there_is_a_slot(priority: Prio
 
 
 def test_low_priority_neighbor_request_is_refused_when_view_is_full() -> None:
-    """hyparview.rs:363-378, 450-460, but one DropPeer where upstream emits two."""
+    """hyparview.rs:363-378, 450-460, but one DropPeer where iroh-gossip emits two."""
     script = Script(active=[1, 2, 3, 4, 5])
     effects = script.got(9, Neighbor(LOW, None))
     reply, disconnect = sent_to(effects, 9)
@@ -262,7 +262,7 @@ def test_a_high_priority_request_evicts() -> None:
 
 
 def test_an_answer_leaves_nothing_pending() -> None:
-    """U4: upstream remembers its answers as requests, and they block its refills."""
+    """iroh-gossip stores its own responses as pending requests, which then block refills of its view."""
     script = Script()
     for number in (1, 2, 3):
         script.got(number, Neighbor(LOW, None))
@@ -272,14 +272,14 @@ def test_an_answer_leaves_nothing_pending() -> None:
 
 
 def test_yes_after_our_yes_is_no_question() -> None:
-    """Without U4's records two peers would answer each other for ever."""
+    """Otherwise two peers would answer each other for ever."""
     script = Script()
     script.got(1, Join(None), now=10.0)
     assert script.got(1, Neighbor(HIGH, None), now=10.1) == []
 
 
 def test_yes_after_our_yes_does_not_win_back_a_slot_that_was_lost_meanwhile() -> None:
-    """In a join storm the confirmations of evicted peers would evict others, endlessly."""
+    """After many simultaneous joins, late responses of evicted peers would evict others, endlessly."""
     script = Script(replace(SETTLED, active_view=1, protected=0))
     script.got(1, Join(None), now=10.0)
     script.got(2, Join(None), now=10.05)
@@ -298,7 +298,7 @@ def test_a_neighbor_that_asks_again_is_answered_once_a_second(later: float, *, i
 
 @pytest.mark.parametrize("count", [4, 5, 6])
 def test_eviction_on_demand_is_rationed(count: int) -> None:
-    """Five Neighbor(High) of one peer in a row may evict, further ones count as Low."""
+    """Five Neighbor(High) requests of one peer in a row may evict a neighbor; further ones count as Low."""
     script = Script(replace(SETTLED, active_view=1, answer_interval_s=0.0))
     evictions = 0
     for i in range(count):
@@ -308,7 +308,7 @@ def test_eviction_on_demand_is_rationed(count: int) -> None:
     assert evictions == min(count, 5)
 
 
-# --- disconnect and lost connections ----------------------------------------------------------------------
+# --- disconnect and lost connections ------------------------------------------------------------------------
 
 
 def test_a_neighbor_that_needs_our_slot_stays_known_and_is_not_asked_at_once() -> None:
@@ -352,7 +352,7 @@ def test_the_expected_close_after_an_eviction_changes_nothing() -> None:
 
 
 def test_a_peer_that_cannot_be_dialled_is_forgotten_and_the_next_one_asked() -> None:
-    """Upstream waits out its 500 ms although the dial has failed."""
+    """iroh-gossip waits for its timeout of 500 ms even after the dial has failed."""
     script = Script(replace(SETTLED, parallel_requests=False), active=[1])
     script.know([7, 8])
     script.got(1, ShuffleReply(()))
@@ -364,7 +364,7 @@ def test_a_peer_that_cannot_be_dialled_is_forgotten_and_the_next_one_asked() -> 
 
 
 def test_a_passive_peer_stays_known_when_a_passing_connection_closes() -> None:
-    """Upstream forgets who answered its shuffle as soon as that connection closes."""
+    """iroh-gossip forgets a peer that answered its shuffle as soon as that connection closes."""
     script = Script(active=[1])
     script.know([7])
     script.closed(7)
@@ -372,7 +372,7 @@ def test_a_passive_peer_stays_known_when_a_passing_connection_closes() -> None:
 
 
 def test_the_expected_close_does_not_end_a_new_request() -> None:
-    """The request goes over a connection of its own."""
+    """The request uses a new connection."""
     script = Script(active=[1, 2])
     script.got(1, Disconnect(alive=True))
     script.wait(0.11)
@@ -382,7 +382,10 @@ def test_the_expected_close_does_not_end_a_new_request() -> None:
 
 
 def test_an_evicted_neighbor_that_we_were_asking_is_answered_when_it_comes_back() -> None:
-    """Its yes was to an older question; without our answer it would count us and we it, or neither."""
+    """Its message answers an older request.
+
+    Without our response the two sides would disagree about the link.
+    """
     script = Script(replace(SETTLED, active_view=2), active=[1, 2])
     script.policy.pinned[peer_id(2)] = None
     script.got(2, ForwardJoin(info(1), 4))
@@ -392,7 +395,7 @@ def test_an_evicted_neighbor_that_we_were_asking_is_answered_when_it_comes_back(
     assert sent_to(script.got(1, Neighbor(HIGH, None)), 1) == [Neighbor(HIGH, OUR_DATA)]
 
 
-# --- refill -----------------------------------------------------------------------------------------------
+# --- refill -------------------------------------------------------------------------------------------------
 
 
 def test_refill_asks_for_all_free_slots_and_only_the_first_with_priority() -> None:
@@ -425,7 +428,7 @@ def test_a_request_without_answer_fails_after_half_a_second() -> None:
 
 
 def test_our_own_stall_is_no_fault_of_the_peer() -> None:
-    """Architecture section 7: a request gets more time, once."""
+    """After a delay of our own process a request gets more time, once."""
     script = Script(active=[1])
     script.know([7])
     script.got(1, ShuffleReply(()))
@@ -436,7 +439,7 @@ def test_our_own_stall_is_no_fault_of_the_peer() -> None:
 
 
 def test_a_refusal_is_followed_by_another_request_soon_and_not_of_the_same_peer() -> None:
-    """Upstream waits for the next shuffle, up to a minute."""
+    """iroh-gossip waits for the next shuffle, up to a minute."""
     script = Script(replace(SETTLED, parallel_requests=False), active=[1])
     script.know([7, 8])
     script.got(1, ShuffleReply(()))
@@ -449,11 +452,11 @@ def test_a_refusal_is_followed_by_another_request_soon_and_not_of_the_same_peer(
     assert script.wait(30.0) == []  # all have refused
     script.wait(60.0)
     script.wait(61.0)
-    assert len(script.pending) == 1  # after a shuffle the world may have changed
+    assert len(script.pending) == 1  # after a shuffle the peers may have free slots
 
 
 def test_a_lonely_peer_asks_again_whoever_refused_it_later_and_later() -> None:
-    """To wait for a shuffle would be to wait for nothing: nobody is there to shuffle with."""
+    """Without neighbors no shuffle would ever tell of new peers. The pauses between requests grow."""
     script = Script()
     script.know([7])
     script.got(1, ShuffleReply(()))
@@ -461,7 +464,8 @@ def test_a_lonely_peer_asks_again_whoever_refused_it_later_and_later() -> None:
     while asked_at[-1] < 50.0:
         now = asked_at[-1] + 0.05
         script.got(7, Disconnect(alive=True), now)
-        assert script.got(1, ShuffleReply(()), now) == [DropPeer(peer_id(1), TOPIC)]  # not before its time
+        # Not before the pause ends.
+        assert script.got(1, ShuffleReply(()), now) == [DropPeer(peer_id(1), TOPIC)]
         while not script.pending:
             now = script.state.due
             effects = script.wait(now)
@@ -494,7 +498,7 @@ def test_a_peer_with_a_neighbor_does_not_insist() -> None:
 
 
 def test_when_all_known_peers_are_dead_those_that_had_no_room_are_asked() -> None:
-    """After a mass failure 30 passive peers may all be dead."""
+    """After many simultaneous deaths all 30 passive peers may be dead."""
     script = Script(replace(SETTLED, passive_view=2), active=[1])
     for number in (10, 11, 12):
         script.know([number], source=number)
@@ -512,7 +516,7 @@ def test_the_reserve_is_bounded(count: int) -> None:
     assert script.state.passive.reserve == min(count, 128)
 
 
-# --- seekers ----------------------------------------------------------------------------------------------
+# --- peers with a free slot ---------------------------------------------------------------------------------
 
 
 def named_first(effects: Iterable[GossipEffect], number: int) -> PeerInfo | None:
@@ -522,7 +526,7 @@ def named_first(effects: Iterable[GossipEffect], number: int) -> PeerInfo | None
 
 
 def test_two_peers_that_ask_in_vain_are_told_of_one_another() -> None:
-    """Both have a free slot; upstream's nodes would have to find each other among full ones."""
+    """Both have a free slot; iroh-gossip nodes would have to find each other among full ones."""
     script = Script(active=[1, 2, 3, 4, 5])
     script.know(range(20, 30))
     script.got(8, Neighbor(LOW, b"there"))
@@ -530,7 +534,7 @@ def test_two_peers_that_ask_in_vain_are_told_of_one_another() -> None:
     assert named_first(effects, 9) == info(8, b"there")
     assert 8 not in script.passive
     third = named_first(script.got(10, Neighbor(LOW, None), now=2.0), 10)
-    assert third == info(9)  # 8 has been named, 9 asked since
+    assert third == info(9)  # 8 has already been named, 9 asked since then
     assert named_first(script.got(10, Neighbor(LOW, None), now=3.0), 10) not in (info(8), info(9), info(10))
 
 
@@ -565,7 +569,7 @@ def test_whom_a_full_peer_names_first_is_asked_first() -> None:
 
 @pytest.mark.parametrize("sender", [1, 7])
 def test_a_stranger_does_not_tell_whom_to_ask(sender: int) -> None:
-    """Only who refuses or evicts us has reason to."""
+    """Only a peer that refuses or evicts us has a reason to name candidates."""
     script = Script(active=[1, 2, 3, 4, 5])
     script.got(sender, ShuffleReply((info(8),)))
     assert (peer_id(8) in script.state.passive.tips) is (sender == 1)
@@ -605,7 +609,7 @@ def test_a_seeker_with_fat_peer_data_is_not_named_in_small_frames(size: int, *, 
     assert all(len(encode(m)) <= 511 for m in sent_to(effects, 9))
 
 
-# --- shuffle ----------------------------------------------------------------------------------------------
+# --- shuffle ------------------------------------------------------------------------------------------------
 
 
 def test_a_shuffle_goes_out_every_minute_with_three_active_four_passive_and_us() -> None:
@@ -625,7 +629,7 @@ def test_a_shuffle_goes_out_every_minute_with_three_active_four_passive_and_us()
 
 
 def shuffled_at(script: Script, until: float) -> list[float]:
-    """Let time pass; return when shuffles went out."""
+    """Let time pass; return the times of our shuffles."""
     times = []
     while script.state.due < until:
         now = script.state.due
@@ -635,7 +639,7 @@ def shuffled_at(script: Script, until: float) -> list[float]:
 
 @pytest.mark.parametrize(("neighbors", "times"), [(1, [1, 3, 7, 15, 31, 63, 123]), (5, [1, 61, 121])])
 def test_whoever_has_free_slots_shuffles_sooner(neighbors: int, times: list[float]) -> None:
-    """Who knows nobody but its one neighbor is alone when that dies; upstream waits a minute."""
+    """A peer that knows only its single neighbor is isolated when that dies; iroh-gossip waits a minute."""
     script = Script(MembershipConfig())
     for number in range(neighbors):
         script.got(number + 1, Neighbor(LOW, None))
@@ -667,7 +671,7 @@ def test_at_the_end_of_a_shuffle_the_origin_gets_as_many_peers_as_it_sent() -> N
     assert len(reply.nodes) == 3
     assert peer_id(8) not in [node.endpoint_id for node in reply.nodes]
     assert {9, 10, 8} <= set(script.passive)
-    assert script.state.needs(peer_id(8))  # until the reply is through
+    assert script.state.needs(peer_id(8))  # until the reply has been sent
     assert DropPeer(peer_id(8), TOPIC) in script.wait(5.0)
 
 
@@ -699,7 +703,7 @@ def test_sixteen_entries_of_a_message_are_read(count: int) -> None:
 
 
 def test_node_lists_are_cut_to_fit_a_frame() -> None:
-    """U13: with fat peer data upstream's Shuffle passes 4095 bytes and ends its own send half."""
+    """With large peer data a Shuffle of iroh-gossip exceeds 4095 bytes and ends its own send half."""
     script = Script(replace(SETTLED, max_own_data_bytes=1_024), active=[1, 2, 3, 4, 5])
     fat = b"x" * 1_024
     script.state.own_data = fat
@@ -714,10 +718,10 @@ def test_node_lists_are_cut_to_fit_a_frame() -> None:
         assert isinstance(message, Shuffle | ShuffleReply)
         assert len(message.nodes) >= floor
     assert isinstance(shuffle.message, Shuffle)
-    assert shuffle.message.nodes[-1] == info(ME, fat)  # we ourselves are never cut
+    assert shuffle.message.nodes[-1] == info(ME, fat)  # our own entry is never removed
 
 
-# --- passive view -----------------------------------------------------------------------------------------
+# --- passive view -------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", [29, 30, 31])
@@ -726,7 +730,7 @@ def test_the_passive_view_holds_thirty(count: int) -> None:
     for number in range(100, 100 + count):
         script.know([number], source=number)
     assert len(script.passive) == min(count, 30)
-    assert 100 + count - 1 in script.passive  # the newest is in
+    assert 100 + count - 1 in script.passive  # the newest is included
 
 
 @pytest.mark.parametrize("count", [7, 8, 9])
@@ -738,7 +742,7 @@ def test_one_peer_fills_eight_places_of_the_passive_view(count: int) -> None:
     assert {50, 51} <= set(script.passive)
 
 
-# --- strangers, leaving, blocking --------------------------------------------------------------------------
+# --- unknown peers, leaving, blocking -----------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -750,7 +754,7 @@ def test_the_connection_of_a_stranger_is_given_back_after_its_message(message: S
 
 
 def test_the_connection_of_a_peer_that_we_are_asking_is_kept() -> None:
-    """Upstream closes it under its own request."""
+    """iroh-gossip closes it although its own request is pending."""
     script = Script(active=[1])
     script.got(1, ForwardJoin(info(9), 0))
     assert of_type(script.got(9, ShuffleReply(())), DropPeer) == []
@@ -781,7 +785,7 @@ def test_a_blocked_neighbor_is_dropped_and_never_comes_back() -> None:
     assert script.passive == []
 
 
-# --- slots that nobody can take (trust E1) ----------------------------------------------------------------
+# --- neighbors protected against eviction -------------------------------------------------------------------
 
 
 def test_a_join_flood_does_not_evict_the_two_neighbors_that_we_chose_first() -> None:
@@ -824,7 +828,7 @@ def test_a_peer_may_join_three_times_in_a_row(count: int) -> None:
     assert 9 in script.active
 
 
-# --- peer data --------------------------------------------------------------------------------------------
+# --- peer data ----------------------------------------------------------------------------------------------
 
 
 def test_peer_data_is_passed_on_when_it_is_new_or_changed() -> None:

@@ -1,4 +1,4 @@
-"""How often a peer may do something."""
+"""Rate limits per peer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MEMBERSHIP, BROADCAST = GossipConfig().membership, GossipConfig().broadcast
 @pytest.mark.parametrize("limit", [MEMBERSHIP.max_peer_buckets, BROADCAST.max_strangers])
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_peers_with_a_rate_are_bounded(limit: int, over: int) -> None:
-    """Whoever was not heard of for longest is forgotten, and has its burst again."""
+    """The least recently seen peer is forgotten, and gets its full burst again."""
     buckets = Buckets(per_s=1, burst=3, limit=limit)
     for number in range(limit + over):
         assert buckets.take(peer_id(number), 0.0, 3) == 3

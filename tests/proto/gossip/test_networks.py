@@ -1,4 +1,4 @@
-"""One network does not fill the passive view, where peers say where they are."""
+"""Peers of one network cannot fill the passive view, as far as their addresses are known."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ def test_local_and_unknown_addresses_are_exempt() -> None:
 
 
 def passive_after(told: list[bytes]) -> int:
-    """Return how many of the peers that a neighbor tells of are kept; nobody of them answers."""
+    """Return how many of the peers that a neighbor names are kept; none of them answers."""
     core = GossipCore(peer_id(0), Random(0), digest)
     core.handle(JoinTopic(TOPIC), 0.0)
-    for number in range(1, 6):  # a full active view: nobody is asked
+    for number in range(1, 6):  # a full active view, so no requests are sent
         core.handle(Received(peer_id(number), TOPIC, Neighbor(Priority.HIGH, None)), 0.0)
     nodes = tuple(PeerInfo(peer_id(100 + n), entry) for n, entry in enumerate(told))
     core.handle(Received(peer_id(1), TOPIC, ShuffleReply(nodes)), 0.0)

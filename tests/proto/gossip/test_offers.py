@@ -44,7 +44,7 @@ def test_so_does_whoever_was_cut_off() -> None:
 
 @pytest.mark.parametrize(("now", "is_past"), [(0.9, False), (1.0, True), (3.99, True), (4.0, False)])
 def test_a_newcomer_is_no_lost_part_of_the_swarm(now: float, is_past: bool) -> None:
-    """Members probe for such parts with messages that are three seconds old."""
+    """Members look for lost parts of the swarm by announcing messages that are three seconds old."""
     offers = Offers(30.0)
     assert not offers.is_past(0.0), "whoever never had a neighbor may be found that way"
     offers.neighbor_up(ONE, 1.0)

@@ -1,4 +1,4 @@
-"""Payloads that can be asked for: the right ones, and what room they take."""
+"""The cache of payloads for Graft requests: its content and its memory use."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.proto.gossip.payload_cache import ENTRY_BYTES, PIECE_BYTES, PayloadCache, Shelf
+from kukuri_sidecar.proto.gossip.payload_cache import ENTRY_BYTES, PIECE_BYTES, PayloadCache, TopicPayloads
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.ids import MessageId
 
@@ -27,14 +27,18 @@ def payload(number: int, content: bytes = b"x", hops: int = 0) -> Gossip:
     st.lists(
         st.one_of(
             st.tuples(st.integers(0, 1), st.integers(0, PIECE_BYTES + 1), st.integers(0, 9)),
-            st.floats(0, KEEP_S),  # time goes by
+            st.floats(0, KEEP_S),  # time passes
             st.integers(0, 1),  # a topic is left
         )
     )
 )
 def test_it_keeps_what_a_dict_would(steps: list[tuple[int, int, int] | float | int]) -> None:
-    cache, shelves, now = PayloadCache(keep_s=KEEP_S, max_bytes=1 << 20), (Shelf(), Shelf()), 0.0
-    model: list[tuple[int, float, Gossip]] = []  # shelf, when it expires, what
+    cache, shelves, now = (
+        PayloadCache(keep_s=KEEP_S, max_bytes=1 << 20),
+        (TopicPayloads(), TopicPayloads()),
+        0.0,
+    )
+    model: list[tuple[int, float, Gossip]] = []  # shelf, expiry time, message
     for number, step in enumerate(steps):
         if isinstance(step, tuple):
             where, size, hops = step
@@ -63,7 +67,11 @@ def test_it_keeps_what_a_dict_would(steps: list[tuple[int, int, int] | float | i
 
 @pytest.mark.parametrize("size", [999, 1_000, 1_001])
 def test_it_is_bounded_in_bytes_and_drops_the_oldest(size: int) -> None:
-    cache, one, other = PayloadCache(keep_s=KEEP_S, max_bytes=1_000 + 2 * ENTRY_BYTES), Shelf(), Shelf()
+    cache, one, other = (
+        PayloadCache(keep_s=KEEP_S, max_bytes=1_000 + 2 * ENTRY_BYTES),
+        TopicPayloads(),
+        TopicPayloads(),
+    )
     first, last = payload(1, bytes(500)), payload(2, bytes(size - 500))
     cache.put(one, first, 0.0)
     cache.put(other, last, 1.0)
@@ -73,8 +81,8 @@ def test_it_is_bounded_in_bytes_and_drops_the_oldest(size: int) -> None:
 
 
 def test_a_flood_takes_what_is_counted_and_leaves_nothing() -> None:
-    """G6: few objects that stay where they are while everything around them is free."""
-    cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=64 << 20), Shelf()
+    """The cache uses few long-lived objects, so that memory can be returned to the system."""
+    cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=64 << 20), TopicPayloads()
     tracemalloc.start()
     for _ in range(FLOOD):
         cache.put(shelf, Gossip(MessageId(os.urandom(32)), os.urandom(CONTENT_BYTES), 0), now=0.0)
@@ -91,8 +99,8 @@ def cache_bytes(count: int) -> int:
 
 
 def test_a_search_for_garbage_does_not_look_at_payloads() -> None:
-    """Thousands are kept, and it stops everything: 3 ms instead of 24."""
-    cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=1 << 20), Shelf()
+    """The garbage collector pauses the process: 3 ms instead of 24 ms with thousands of payloads."""
+    cache, shelf = PayloadCache(keep_s=KEEP_S, max_bytes=1 << 20), TopicPayloads()
     cache.put(shelf, payload(1), now=0.0)
     gc.collect()
     assert not gc.is_tracked(shelf._starts)

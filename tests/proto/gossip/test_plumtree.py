@@ -22,12 +22,12 @@ from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IH
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 FIXED = replace(BroadcastConfig(), adaptive_graft=False)  # 300 ms, then 150 ms
-WAIT_S = 0.301  # the graft timeout and the raster of its timers
+WAIT_S = 0.301  # the graft timeout, rounded up to the timers' resolution
 RETRY_S = 0.156
 
 
 class Script:
-    """PlumTree driven by peer numbers and contents."""
+    """A PlumTree state driven by peer numbers and contents."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Script:
             max_message_bytes=max_message_bytes,
         )
         for number in (*eager, *lazy):
-            self.tree.neighbor_up(peer_id(number), -100.0)  # long ago: we are no newcomer
+            self.tree.neighbor_up(peer_id(number), -100.0)  # long ago: we are no new member
         for number in lazy:
             self.tree.prune(peer_id(number))
 
@@ -105,14 +105,14 @@ class Script:
 
 
 def some_ids(count: int, start: int = 0) -> list[MessageId]:
-    """Ids without content: promises that nobody can keep."""
+    """Return ids without content, for announcements that cannot be kept."""
     return [MessageId(i.to_bytes(32, "big")) for i in range(start + 1, start + count + 1)]
 
 
 HI = message_id(b"hi")
 
 
-# --- publishing -------------------------------------------------------------------------------------------
+# --- publishing ---------------------------------------------------------------------------------------------
 
 
 def test_publishing_pushes_to_eager_and_announces_to_lazy_peers() -> None:
@@ -123,7 +123,7 @@ def test_publishing_pushes_to_eager_and_announces_to_lazy_peers() -> None:
 
 
 def test_neighbors_scope_reaches_lazy_peers_too() -> None:
-    """U9: upstream sends it to eager peers only."""
+    """iroh-gossip sends it to eager peers only."""
     script = Script(eager=[1], lazy=[2])
     out: list[GossipEffect] = []
     script.tree.broadcast_to_neighbors(HI, b"hi", out)
@@ -132,7 +132,10 @@ def test_neighbors_scope_reaches_lazy_peers_too() -> None:
 
 
 def test_publishing_again_only_announces() -> None:
-    """U14: the payload again would make everybody who has it prune us. Who missed it asks."""
+    """Repeated payloads would make every peer that has the message prune us.
+
+    A peer that missed it can ask.
+    """
     script = Script(eager=[1], lazy=[2])
     script.publish(b"hi")
     script.wait(0.005)
@@ -147,7 +150,7 @@ def test_publishing_alone_is_kept_for_those_who_ask() -> None:
     assert sent_to(script.graft(1, HI), 1) == [Gossip(HI, b"hi", 0)]
 
 
-# --- payloads ---------------------------------------------------------------------------------------------
+# --- payloads -----------------------------------------------------------------------------------------------
 
 
 def test_a_payload_is_passed_on_announced_and_delivered_with_the_hops_it_came_with() -> None:
@@ -168,7 +171,7 @@ def test_a_payload_is_not_announced_to_its_sender() -> None:
 
 
 def test_who_announced_a_payload_gets_it_neither_pushed_nor_announced() -> None:
-    """It has it; upstream sends it all the same."""
+    """The peer already has the payload; iroh-gossip sends it nevertheless."""
     script = Script(eager=[1, 2, 3], lazy=[4, 5])
     for holder in (2, 4):
         script.ihave(holder, message_id(b"m"))
@@ -180,7 +183,7 @@ def test_who_announced_a_payload_gets_it_neither_pushed_nor_announced() -> None:
 
 
 def test_who_brings_a_new_payload_becomes_eager() -> None:
-    """Paper, Algorithm 1. Upstream leaves such links lazy on one side only."""
+    """PlumTree paper, Algorithm 1. In iroh-gossip such a link stays lazy on one side."""
     script = Script(eager=[1], lazy=[2])
     script.gossip(2, b"hi")
     assert (script.eager, script.lazy) == ([1, 2], [])
@@ -192,7 +195,7 @@ def test_a_false_id_is_ignored() -> None:
     script.tree.gossip(peer_id(1), Gossip(HI, b"not hi", 0), 0.0, out)
     assert out == []
     assert script.counters.spoofed == 1
-    assert len(of_type(script.gossip(2, b"hi"), Delivered)) == 1  # the real one is still welcome
+    assert len(of_type(script.gossip(2, b"hi"), Delivered)) == 1  # the genuine message is still accepted
 
 
 def test_a_second_copy_makes_the_link_lazy() -> None:
@@ -238,7 +241,7 @@ def test_hops_saturate(hops: int, onward: int) -> None:
 def test_what_no_longer_fits_a_frame_is_delivered_but_not_passed_on(
     size: int, hops: int, *, is_forwarded: bool
 ) -> None:
-    """A body of 4096 bytes would end the receiver's stream (U1, U7)."""
+    """A body of 4096 bytes would exceed the receiver's limit and end the stream."""
     script = Script(eager=[1, 2])
     content = b"x" * size
     effects = script.gossip(1, content, hops=hops)
@@ -288,7 +291,7 @@ def test_whoever_misses_something_gets_everything_again() -> None:
 
 
 def test_strangers_are_no_part_of_a_tree() -> None:
-    """They are served, not remembered: identities cost nothing."""
+    """Non-neighbors are answered but not remembered, because identities cost nothing."""
     script = Script(eager=[1], sidecars=[1, 2])
     script.gossip(1, b"hi", tree=HI[:8])
     script.gossip(2, b"hi", tree=HI[:8])
@@ -296,7 +299,7 @@ def test_strangers_are_no_part_of_a_tree() -> None:
 
 
 def test_trees_remember_nobody_who_left() -> None:
-    """Neither does a topic that we left: else identities that come, ask and go would add up."""
+    """A topic that we left keeps none either; otherwise short-lived identities would accumulate."""
     for leave in (lambda script: script.lose(1), lambda script: script.tree.close()):
         script = Script(eager=[1], sidecars=[1])
         script.graft(1, HI)
@@ -351,7 +354,7 @@ def test_what_we_publish_steers_as_at_all_others() -> None:
 
 
 def test_one_message_at_a_time_steers_the_tree() -> None:
-    """Cuts that follow several messages at once leave no tree: upstream's state after a burst."""
+    """Prunes caused by several messages at once can leave no tree, as in iroh-gossip after a burst."""
     script = Script(eager=[1, 2, 3])
     low, high = sorted((b"one", b"two"), key=message_id)
     script.gossip(1, high, now=0.0)
@@ -391,7 +394,7 @@ def test_with_upstreams_policy_every_copy_cuts() -> None:
     assert script.eager == [1]
 
 
-# --- announcements and Grafts -----------------------------------------------------------------------------
+# --- announcements and Grafts -------------------------------------------------------------------------------
 
 
 def test_a_promise_is_called_in_when_the_payload_does_not_come() -> None:
@@ -441,7 +444,7 @@ def test_when_all_promises_are_broken_a_later_one_starts_again() -> None:
 
 @pytest.mark.parametrize(("after", "is_kept"), [(9.999, True), (10.0, False), (10.001, False)])
 def test_promises_expire_after_ten_seconds(after: float, *, is_kept: bool) -> None:
-    """U17: upstream keeps them for ever."""
+    """iroh-gossip keeps them for ever."""
     script = Script(eager=[1], lazy=[2])
     script.ihave(2, HI)
     script.wait(after)
@@ -461,7 +464,7 @@ def test_a_lost_neighbor_promises_nothing() -> None:
 
 @pytest.mark.parametrize(("leaves", "after_s", "wait_s"), [(1, 0.999, 0.04), (1, 1.0, 0.3), (3, 0.999, 0.3)])
 def test_whoever_loses_an_eager_neighbor_asks_soon(leaves: int, after_s: float, wait_s: float) -> None:
-    """It may have been the one that brought the payloads; a lazy one never was."""
+    """That neighbor may have delivered the payloads; a lazy one never did."""
     script = Script(eager=[1, 2], lazy=[3, 4])
     script.lose(leaves)
     script.ihave(4, HI, now=after_s)
@@ -484,7 +487,7 @@ def test_a_prune_makes_the_link_lazy() -> None:
 
 
 def test_strangers_are_served_but_never_enrolled() -> None:
-    """U6: upstream puts them into its sets, and later dials ghosts."""
+    """iroh-gossip adds such peers to its sets, and later dials them although they are gone."""
     script = Script(eager=[1])
     assert len(of_type(script.gossip(9, b"hi"), Delivered)) == 1
     assert script.gossip(9, b"hi") == [Send(peers([9]), TOPIC, Prune())]  # they may count us as eager
@@ -496,7 +499,7 @@ def test_strangers_are_served_but_never_enrolled() -> None:
 
 
 def test_announcements_do_not_go_to_peers_that_left_meanwhile() -> None:
-    """U6: upstream dials them again for it."""
+    """iroh-gossip dials them again to announce messages."""
     script = Script(eager=[3], lazy=[1, 2])
     script.publish(b"hi")
     script.lose(1)
@@ -531,25 +534,25 @@ def test_announcements_fit_frames(count: int, sizes: list[int]) -> None:
     assert all(len(encode(m)) < 4_096 for m in frames)
 
 
-# --- offers -----------------------------------------------------------------------------------------------
+# --- offers to new neighbors --------------------------------------------------------------------------------
 
 
 def offered(script: Script, number: int, now: float = 1.0) -> list[GossipMessage]:
-    """Return what a new neighbor hears of us before anything else happens."""
+    """Return the first messages that a new neighbor gets from us."""
     script.tree.neighbor_up(peer_id(number), now)
     script.tree.offer_recent(peer_id(number), now)
     return sent_to(script.wait(now + 0.005), number)
 
 
 def test_a_new_neighbor_hears_of_the_latest_payloads() -> None:
-    """It may have been cut off; upstream tells it nothing, and what it missed stays missed."""
+    """It may have been offline; iroh-gossip announces nothing, so missed messages stay missing."""
     script = Script(eager=[1])
     script.publish(b"ours")
     script.gossip(1, b"theirs", hops=4)
     items = ((message_id(b"ours"), 0), (message_id(b"theirs"), 5))
     assert offered(script, 2) == [IHave(items)]
     assert sent_to(script.graft(2, items[1][0], now=2.0), 2) == [Gossip(items[1][0], b"theirs", 5)]
-    assert of_type(script.wait(60.0), Send) == []  # once
+    assert of_type(script.wait(60.0), Send) == []  # only once
 
 
 def test_what_did_not_go_is_announced_as_long_as_we_have_it() -> None:
@@ -568,7 +571,7 @@ def test_nothing_is_offered_before_there_is_something() -> None:
 
 @pytest.mark.parametrize("count", [999, 1_000, 1_001])
 def test_a_thousand_payloads_are_offered_the_latest_ones_oldest_first(count: int) -> None:
-    """As many as a cut of half a minute costs at 33 a second."""
+    """Enough for half a minute offline at 33 messages a second."""
     script = Script()
     for i in range(count):
         script.publish(b"%d" % i)
@@ -595,7 +598,7 @@ def test_only_what_a_graft_would_bring_is_offered(age: float, *, is_offered: boo
 
 
 def asks(script: Script, number: int, now: float) -> bool:
-    """Say whether we want what a peer announces now."""
+    """Return whether we request a message that a peer announces now."""
     script.tree.ihave(peer_id(number), IHave(((HI, 0),)), now)
     return bool(sent_to(script.wait(now + 1.0), number))
 
@@ -607,7 +610,7 @@ def asks(script: Script, number: int, now: float) -> bool:
 def test_a_newcomer_wants_nothing_that_new_neighbors_offer(
     in_topic_s: float, after_s: float, *, is_wanted: bool
 ) -> None:
-    """What is older than its first neighbor was not said to it; later all of that is forgotten."""
+    """Messages older than its first neighbor were not meant for it; after 30 s they have expired anyway."""
     script = Script()
     script.tree.neighbor_up(peer_id(1), 0.0)
     script.tree.neighbor_up(peer_id(2), in_topic_s)
@@ -615,7 +618,7 @@ def test_a_newcomer_wants_nothing_that_new_neighbors_offer(
 
 
 def test_a_newcomer_wants_what_follows_the_first_message_that_it_has() -> None:
-    """Whoever was evicted between two messages has missed one, and nothing older."""
+    """A peer evicted between two messages has missed the second one, but nothing older."""
     script = Script()
     script.tree.neighbor_up(peer_id(1), 0.0)
     script.gossip(1, b"had", now=1.0)
@@ -643,12 +646,12 @@ def test_with_upstreams_policy_nothing_is_offered() -> None:
     assert offered(script, 1) == []
 
 
-# --- tree optimisation ------------------------------------------------------------------------------------
+# --- tree optimisation --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("hops", "is_switched"), [(6, False), (8, False), (9, True)])
 def test_upstreams_own_test_of_the_optimisation(hops: int, *, is_switched: bool) -> None:
-    """plumtree.rs test optimize_tree: 7 hops closer is worth a switch; we count the same way."""
+    """plumtree.rs test optimize_tree: a path shorter by 7 hops is worth a switch; we count the same way."""
     script = Script(replace(FIXED, optimize_hops=7, optimize_after=1), eager=[2, 3])
     script.tree.prune(peer_id(2))
     script.ihave(2, HI, hops=2)
@@ -659,7 +662,7 @@ def test_upstreams_own_test_of_the_optimisation(hops: int, *, is_switched: bool)
 
 
 def test_an_eager_peer_that_announces_counts_us_as_lazy_and_gets_a_graft() -> None:
-    """Upstream prunes the other link without it, and may be left with none."""
+    """Without the Graft, iroh-gossip prunes the other link and may be left with no eager one."""
     script = Script(replace(FIXED, optimize_after=1), eager=[2, 3])
     script.ihave(2, HI, hops=1)
     effects = script.gossip(3, b"hi", hops=5)
@@ -669,7 +672,7 @@ def test_an_eager_peer_that_announces_counts_us_as_lazy_and_gets_a_graft() -> No
 
 @pytest.mark.parametrize(("sooner", "switched_at"), [("22222", 2), ("24242", None), ("2244422", 4)])
 def test_only_who_is_sooner_time_and_again_takes_over(sooner: str, switched_at: int | None) -> None:
-    """With many senders each would pull the tree its way."""
+    """With many senders, every single message would otherwise change the tree."""
     script = Script(eager=[3], lazy=[2, 4])
     for turn, neighbor in enumerate(sooner):
         content = b"%d" % turn
@@ -686,7 +689,7 @@ def test_a_strangers_short_path_changes_nothing() -> None:
     assert [type(e) for e in script.gossip(3, b"hi", hops=9)] == [Delivered]
 
 
-# --- bounds -----------------------------------------------------------------------------------------------
+# --- bounds -------------------------------------------------------------------------------------------------
 
 
 def frames_of(ids: list[MessageId]) -> list[list[MessageId]]:
@@ -754,7 +757,7 @@ def test_sixteen_grafts_are_in_flight_to_one_peer(count: int) -> None:
     script.ihave(2, *some_ids(count))
     assert len(sent_to(script.wait(0.31), 2)) == min(count, 16)
     script.wait(0.31 + RETRY_S)
-    assert script.counters.grafts_sent == count  # the others when those have failed
+    assert script.counters.grafts_sent == count  # the others follow when those have failed
 
 
 def test_one_graft_is_out_for_a_payload() -> None:
@@ -794,7 +797,7 @@ def test_records_of_answers_are_bounded() -> None:
 
 
 def test_a_flood_of_bogus_ids_neither_grows_nor_stops_us() -> None:
-    """Trust M5: 10^5 ids here; one honest payload on the way is repaired all the same."""
+    """While 10^5 ids without a payload are announced, a missing honest payload is still repaired."""
     script = Script(eager=[1], lazy=[2, 3])
     now = 0.0
     for i in range(1_000):
@@ -810,7 +813,7 @@ def test_a_flood_of_bogus_ids_neither_grows_nor_stops_us() -> None:
     assert script.tree._promised == script.tree._in_flight == {}
 
 
-# --- memory -----------------------------------------------------------------------------------------------
+# --- memory -------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("age", "is_kept"), [(29.999, True), (30.0, False)])
@@ -829,7 +832,7 @@ def test_ids_are_kept_for_ninety_seconds(age: float, *, is_known: bool) -> None:
     assert (HI in script.tree.seen) is is_known
 
 
-# --- adaptive timeouts (U16) -------------------------------------------------------------------------------
+# --- adaptive timeouts --------------------------------------------------------------------------------------
 
 
 def observe(script: Script, delay_s: float, count: int) -> None:
@@ -858,7 +861,10 @@ def test_a_few_samples_prove_little() -> None:
 
 @pytest.mark.parametrize(("late_every", "is_hasty"), [(1_000, True), (32, True), (8, False)])
 def test_where_payloads_are_rarely_late_nobody_waits_long(late_every: int, *, is_hasty: bool) -> None:
-    """A quick network teaches no delays at all; a copy too many of one payload in sixteen costs little."""
+    """Without late payloads there are no delays to learn from.
+
+    A short timeout then costs at most one superfluous copy in sixteen payloads.
+    """
     script = Script(BroadcastConfig(), eager=[1], lazy=[2])
     for number in range(400):
         content, now = b"%d" % number, 2.0 * number
@@ -888,7 +894,7 @@ def test_upstreams_timeouts_never_move() -> None:
 
 
 def test_ids_of_peers() -> None:
-    """The script's own words: integers and ids agree."""
+    """The helper converts integers to ids and back."""
     assert int.from_bytes(peer_id(7)) == 7
     assert isinstance(peer_id(7), EndpointId)
 
@@ -896,7 +902,7 @@ def test_ids_of_peers() -> None:
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_so_many_broken_promises_are_blamed_at_once(over: int) -> None:
     script = Script(eager=[1, 2])
-    ids = some_ids(MAX_UNKEPT + 2 * 16 + over)  # of each liar sixteen Grafts are out when time is over
+    ids = some_ids(MAX_UNKEPT + 2 * 16 + over)  # 16 Grafts per peer are still open at the end
     for begin in range(0, len(ids), 100):
         script.ihave(1 + (begin >= 1_000), *ids[begin : begin + 100])
     effects = [effect for tenth in range(250) for effect in script.wait(tenth / 10)]
@@ -905,7 +911,7 @@ def test_so_many_broken_promises_are_blamed_at_once(over: int) -> None:
 
 
 def test_a_neighbor_too_busy_for_what_it_announces_is_not_blamed() -> None:
-    """Announcements overtake payloads: on a thin line, or a busy machine, some payloads never come."""
+    """Announcements may overtake payloads: on a slow link or a busy machine some payloads never arrive."""
     script = Script(eager=[1, 2])
     for peer in (1, 2):
         script.ihave(peer, *some_ids(100, start=100 * peer))
@@ -918,7 +924,8 @@ def test_a_neighbor_too_busy_for_what_it_announces_is_not_blamed() -> None:
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_repairs_that_are_remembered_are_bounded(over: int) -> None:
     contents = [b"%d" % number for number in range(MAX_REMEMBERED_REPAIRS + over)]
-    holders = [2 + number // 16 for number in range(len(contents))]  # sixteen are asked of one at a time
+    # One peer gets sixteen requests at a time.
+    holders = [2 + number // 16 for number in range(len(contents))]
     script = Script(eager=[1], lazy=dict.fromkeys(holders))
     for holder, content in zip(holders, contents, strict=True):
         script.ihave(holder, message_id(content))

@@ -37,11 +37,11 @@ from kukuri_sidecar.wire.gossip_messages import (
 
 LOW = Priority.LOW
 HI = message_id(b"hi")
-RETURN = Neighbor(Priority.HIGH, None)  # of somebody who was a member before
+RETURN = Neighbor(Priority.HIGH, None)  # from a peer that was a member before
 
 
 class Script:
-    """A core in one topic with time that passes; ``lost`` peers are remembered but in no view."""
+    """A core in one topic on simulated time; ``lost`` peers are remembered but in no view."""
 
     def __init__(
         self, config: ProbeConfig | None = None, *, neighbors: Iterable[int] = (), lost: Iterable[int] = ()
@@ -65,7 +65,7 @@ class Script:
         return self.give(Broadcast(TOPIC, content, message_id(content)))
 
     def wait(self, seconds: float) -> list[GossipEffect]:
-        """Let time pass deadline by deadline; return all that came out."""
+        """Let time pass deadline by deadline; return all effects."""
         end, out = self.now + seconds, []
         while self.core.deadline() <= end:
             self.now = self.core.deadline()
@@ -75,7 +75,7 @@ class Script:
         return out
 
     def probes(self, seconds: float) -> list[tuple[int, GossipMessage]]:
-        """Let time pass; return what went to peers that are no neighbors."""
+        """Let time pass; return the messages to peers that are not neighbors."""
         neighbors = self.core.neighbors(TOPIC)
         sends = of_type(self.wait(seconds), Send)
         return [(int.from_bytes(p), s.message) for s in sends for p in s.to if p not in neighbors]
@@ -111,7 +111,10 @@ def test_without_the_probe_nobody_is_probed() -> None:
     ("age", "is_told"), [(2.999, False), (3.0, True), (79.999, True), (80.0, False), (80.001, False)]
 )
 def test_messages_are_announced_between_three_and_eighty_seconds_of_age(age: float, *, is_told: bool) -> None:
-    """Younger ones may still be on their way; of older ones a peer that had them has forgotten the id."""
+    """Younger messages may still be on their way.
+
+    Ids of older ones have been forgotten by peers that had them.
+    """
     script = Script(neighbors=[1, 2, 3], lost=[9])
     script.publish()
     probe = script.core._topics[TOPIC].probe
@@ -156,7 +159,7 @@ def test_only_an_answer_to_our_probe_is_a_reason_to_join() -> None:
 
 @pytest.mark.parametrize(("pause", "joins"), [(4.999, 1), (5.0, 2), (5.001, 2)])
 def test_healing_joins_once_in_five_seconds(pause: float, joins: int) -> None:
-    """Two nodes with plain random identities would otherwise join half a swarm at once."""
+    """Otherwise a node could join a large part of the other half at once."""
     script = Script(neighbors=[1, 2, 3], lost=[8, 9])
     script.publish()
     topic = script.core._topics[TOPIC]
@@ -168,7 +171,7 @@ def test_healing_joins_once_in_five_seconds(pause: float, joins: int) -> None:
 
 
 def test_a_stranger_that_probes_us_is_asked_for_what_we_miss() -> None:
-    """The other half of the probe: what upstream's nodes do, too."""
+    """The receiving side of the probe; iroh-gossip nodes do the same."""
     script = Script(neighbors=[1, 2, 3])
     script.got(9, IHave(((HI, 1),)))
     assert not sent_to(script.wait(4.0), 9), "it was said before we came"
@@ -228,7 +231,7 @@ def test_remembered_peers_are_bounded(count: int) -> None:
     script = Script(lost=range(1, count + 1))
     members = script.core._topics[TOPIC].probe._members
     assert len(members) == min(count, 256)
-    assert peer_id(count) in members  # the oldest went
+    assert peer_id(count) in members  # the oldest was dropped
 
 
 @pytest.mark.parametrize("count", [63, 64, 65])

@@ -1,4 +1,4 @@
-"""Which messages are known, and what room that takes."""
+"""The set of known message ids and its memory use."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
 
 KEEP_S = 90.0
-FLOOD = 40_000  # what a neighbour gets in within eight seconds
+FLOOD = 40_000  # ids that one neighbor can add within eight seconds
 
 
 def digest(number: int) -> bytes:
@@ -51,7 +51,7 @@ def test_ids_that_share_a_shelf_are_told_apart() -> None:
 
 
 def test_a_flood_takes_little_and_leaves_nothing() -> None:
-    """G6: no objects that stay where they are while everything around them is free."""
+    """The set uses no small long-lived objects, so that memory can be returned to the system."""
     tracemalloc.start()
     ids = seen(FLOOD, at=0.0)
     full, _ = tracemalloc.get_traced_memory()

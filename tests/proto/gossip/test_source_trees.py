@@ -1,4 +1,4 @@
-"""Who gets a publisher's payloads from others, and when a new tree grows."""
+"""Spanning trees per publisher: which neighbors get its payloads from others, and when a tree changes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_whoever_had_the_first_message_gets_the_next_ones_from_others() -> None:
 
 @pytest.mark.parametrize(("pause_s", "is_served"), [(DOUBT_S - 0.1, False), (DOUBT_S, True)])
 def test_who_had_to_ask_gets_everything_for_a_while(pause_s: float, is_served: bool) -> None:
-    """Else whoever brings each tree's first message and drops the others delays one in sixteen."""
+    """Otherwise a peer that delivers only each tree's first message could delay one message in sixteen."""
     trees = SourceTrees()
     trees.doubt(peer_id(1), 0.0)
     trees.came_again(FIRST, peer_id(1), pause_s)
@@ -42,7 +42,7 @@ def test_who_had_to_ask_gets_everything_for_a_while(pause_s: float, is_served: b
 
 @pytest.mark.parametrize("again", [NEXT, FIRST._replace(tree=b""), FIRST._replace(tree=bytes(TREE_BYTES))])
 def test_no_other_message_makes_a_tree(again: Gossip) -> None:
-    """Paths of one message reach everybody; what several have in common need not."""
+    """The paths of a single message reach every peer; paths mixed from several messages need not."""
     trees = SourceTrees()
     trees.came_again(again, peer_id(1), 0.0)
     assert not trees

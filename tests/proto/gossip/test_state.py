@@ -104,7 +104,7 @@ def test_a_message_travels_from_neighbor_to_neighbor() -> None:
 
 
 def offered(core: GossipCore, number: int, now: float) -> list[IHave]:
-    """Return the announcements that a peer gets after what it has just said."""
+    """Return the announcements that a peer gets after its last message."""
     return [m for m in sent_to(core.on_deadline(now + 0.005), number) if isinstance(m, IHave)]
 
 
@@ -116,7 +116,7 @@ def test_a_member_that_becomes_a_neighbor_hears_of_what_it_may_have_missed() -> 
     assert offered(core, 1, 2.0) == [IHave(((hi, 0),))]
     assert sent_to(got(core, 1, Graft(hi, 0), now=2.1), 1) == [Gossip(hi, b"hi", 0)]
     got(core, 1, Neighbor(LOW, None), now=9.0)
-    assert offered(core, 1, 9.0) == []  # it is a neighbor already
+    assert offered(core, 1, 9.0) == []  # it is already a neighbor
 
 
 def test_whom_we_chose_hears_of_what_it_may_have_missed() -> None:
@@ -128,7 +128,10 @@ def test_whom_we_chose_hears_of_what_it_may_have_missed() -> None:
 
 
 def test_a_newcomer_hears_nothing_of_the_past() -> None:
-    """Neither where it joins nor where its walk ends; a plain node is never told either."""
+    """This holds for the peer that joins directly and at the end of its random walk.
+
+    A plain node is never told either.
+    """
     core = joined()
     core.handle(broadcast(b"hi"), 1.0)
     got(core, 1, Join(None), now=2.0)
@@ -164,7 +167,7 @@ def test_topics_do_not_mix() -> None:
 
 
 def test_a_topic_that_is_not_joined_is_silence() -> None:
-    """As upstream: no answer, not even to a Join."""
+    """As in iroh-gossip: no response, not even to a Join."""
     core = joined()
     assert got(core, 1, Join(None), topic=OTHER_TOPIC) == []
     assert core.ignored == 1
@@ -176,11 +179,11 @@ def test_what_comes_from_ourselves_is_ignored() -> None:
     assert got(joined(), ME, Join(None)) == []
 
 
-# --- connections ------------------------------------------------------------------------------------------
+# --- connections --------------------------------------------------------------------------------------------
 
 
 def test_a_connection_is_closed_when_the_last_topic_drops_it() -> None:
-    """U5: upstream drops the peer for all topics when one topic drops it."""
+    """iroh-gossip drops the peer in all topics when one topic drops it."""
     core = joined(TOPIC, OTHER_TOPIC)
     got(core, 1, Join(None))
     got(core, 1, Join(None), topic=OTHER_TOPIC)
@@ -233,7 +236,7 @@ def test_a_lost_connection_counts_in_every_topic() -> None:
     assert not core.needs(peer_id(1))
 
 
-# --- policy -----------------------------------------------------------------------------------------------
+# --- policy -------------------------------------------------------------------------------------------------
 
 
 def test_fewer_neighbors_are_wanted_or_more() -> None:
@@ -327,7 +330,7 @@ def test_the_owner_may_refuse_messages() -> None:
     assert len(got(core, 1, Gossip(message_id(b"good"), b"good", 0))) == 2
 
 
-# --- time and memory --------------------------------------------------------------------------------------
+# --- time and memory ----------------------------------------------------------------------------------------
 
 
 def test_payloads_and_ids_are_forgotten_in_time_and_an_idle_topic_sleeps() -> None:
@@ -341,7 +344,7 @@ def test_payloads_and_ids_are_forgotten_in_time_and_an_idle_topic_sleeps() -> No
         core.on_deadline(ticks[-1])
     assert core.cached_bytes() == 0
     assert len(of_type(core.handle(broadcast(b"hi"), 200.0), Send)) == 1  # new again
-    assert len(ticks) < 30  # an idle topic does not tick every second
+    assert len(ticks) < 30  # an idle topic does not wake up every second
 
 
 @pytest.mark.parametrize("count", [9, 10, 11])
@@ -369,7 +372,7 @@ def test_a_left_topic_gives_its_budgets_back() -> None:
     assert core.cached_bytes() == 0
 
 
-# --- properties -------------------------------------------------------------------------------------------
+# --- properties ---------------------------------------------------------------------------------------------
 
 CONTENTS = [b"c%d" % i for i in range(8)]
 IDS = [message_id(content) for content in CONTENTS] + [MessageId(bytes([i]) * 32) for i in range(4)]
@@ -412,7 +415,7 @@ some_history = st.lists(st.tuples(some_event, some_pause, st.booleans()), max_si
 
 
 def replay(history: list[tuple[GossipInput, float, bool]], config: GossipConfig) -> list[list[GossipEffect]]:
-    """Feed a history into a fresh core, checking after every step; return all effects."""
+    """Feed a history into a new core, checking the invariants after every step; return all effects."""
     core = new_core(config)
     core.handle(JoinTopic(TOPIC), 0.0)
     neighbors: dict[TopicId, set[object]] = {topic: set() for topic in TOPICS}
@@ -474,7 +477,7 @@ def check_topic(core: GossipCore, topic: TopicId, config: GossipConfig) -> None:
 @given(history=some_history)
 @settings(max_examples=150, deadline=None)
 def test_any_history_keeps_the_invariants(history: list[tuple[GossipInput, float, bool]]) -> None:
-    """Views within capacity, never ourselves, neighbors reported exactly, deadlines in the future."""
+    """Views stay within capacity and exclude us, neighbors are reported exactly, deadlines are later."""
     replay(history, GossipConfig())
 
 

@@ -1,4 +1,4 @@
-"""The rhythm of swarm-discovery 0.6.6 src/sender.rs, and our rest."""
+"""Timing of multicast queries and answers, compatible with swarm-discovery 0.6.6 src/sender.rs."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def core(rng: Random) -> LocalCore:
 
 
 def run(core: LocalCore, start: float, end: float) -> Iterable[tuple[float, LocalEffect]]:
-    """Let time pass in the steps that the core asks for."""
+    """Let time pass in the steps that the core requests."""
     now = start
     while (due := core.deadline()) <= end:
         now = max(now, due)
@@ -65,7 +65,7 @@ def run(core: LocalCore, start: float, end: float) -> Iterable[tuple[float, Loca
 
 
 def settled(rng: Random) -> tuple[LocalCore, float]:
-    """A core that waits for questions."""
+    """Return a core that waits for queries, and the time."""
     new = core(rng)
     list(run(new, 0.0, 10 * REST_S))
     return new, 10 * REST_S
@@ -105,7 +105,7 @@ def test_a_question_is_answered_in_its_family(rng: Random) -> None:
 
 @pytest.mark.parametrize("nodes", [ENOUGH_ANSWERS - 1, ENOUGH_ANSWERS, ENOUGH_ANSWERS + 1])
 def test_who_is_wanted_in_any_case_answers_at_once(rng: Random, nodes: int) -> None:
-    """Others go first only where some may stay silent; the second question finds us no more patient."""
+    """With few nodes all must answer, so none waits for others, not even at the second query."""
     node, now = settled(rng)
     for other in range(2, 1 + nodes):
         node.handle(answer(other), now)
@@ -119,7 +119,7 @@ def test_who_is_wanted_in_any_case_answers_at_once(rng: Random, nodes: int) -> N
 
 
 class First(Random):
-    """Whose turn it is at once, wherever chance decides."""
+    """A random generator whose delays are always the shortest."""
 
     def random(self) -> float:
         return 0.0
@@ -130,7 +130,7 @@ def test_who_answered_last_lets_others_go_first_but_not_for_ever(over: int) -> N
     node, now = settled(First())
     for other in range(2, 1 + ENOUGH_ANSWERS * (MAX_EXTRA_DELAYS + over)):
         node.handle(answer(other), now)
-        now += 0.1  # below the rate that is read
+        now += 0.1  # below the rate limit for received messages
     for extra_s in (0.0, ANSWER_DELAY_S * min(MAX_EXTRA_DELAYS + over, MAX_EXTRA_DELAYS)):
         node.handle(Datagram(QUESTION, "10.0.0.2"), now)
         answered = [at for at, effect in run(node, now, now + 2.0) if effect == Send(OUR_ANSWER, False)]
@@ -168,7 +168,7 @@ def test_to_look_means_to_ask_soon_and_often(rng: Random) -> None:
     assert asked[0] == now
     assert len(asked) >= 3
     node.handle(Look(), asked[-1])
-    assert node.deadline() > asked[-1]  # whoever asks for it again and again gets no more than that
+    assert node.deadline() > asked[-1]  # repeated requests do not cause more queries
 
 
 def test_goodbyes(rng: Random) -> None:
@@ -198,7 +198,8 @@ def test_a_flood_is_dropped_unread(rng: Random, received: float) -> None:
     assert node.counters.dropped == max(0, received - MESSAGES_BURST)
     for _ in range(100):
         node.handle(Datagram(b"somebody's printer", "10.0.0.3"), now)
-    assert node.counters.dropped == max(0, received - MESSAGES_BURST)  # others' mDNS takes no part in it
+    # MDNS packets of other services do not count.
+    assert node.counters.dropped == max(0, received - MESSAGES_BURST)
 
 
 @given(
@@ -218,7 +219,7 @@ def test_a_flood_is_dropped_unread(rng: Random, received: float) -> None:
 )
 @settings(max_examples=60)
 def test_whatever_happens_time_goes_on(events: list[tuple[float, object]], seed: int) -> None:
-    """No event raises, and after its deadline the core wants a later one."""
+    """No event raises an exception, and after a deadline the next one is later."""
     node, now = LocalCore(ME.endpoint_id, Random(seed)), 0.0
     for pause, event in events:
         list(run(node, now, now + pause))
@@ -230,7 +231,7 @@ def test_whatever_happens_time_goes_on(events: list[tuple[float, object]], seed:
 
 @pytest.mark.parametrize("is_named", [True, False])
 def test_in_a_crowd_whoever_is_looked_for_answers_first(seed: int, is_named: bool) -> None:
-    """Forty of them: by chance it would take seconds until one of them had its turn."""
+    """With forty nodes and random turns it would take seconds until a given one answers."""
     late = []
     for wanted in range(2, 12):
         rng = Random(seed + wanted)
@@ -256,7 +257,10 @@ def test_in_a_crowd_whoever_is_looked_for_answers_first(seed: int, is_named: boo
 
 
 def test_a_crowd_answers_twice_and_everybody_is_heard(seed: int) -> None:
-    """Thirty nodes on one network, one of them a Rust node that asks every 0.7 s."""
+    """Thirty nodes on one network and a Rust node that queries every 0.7 s.
+
+    Every query gets two or three answers, and over time every node answers.
+    """
     rng = Random(seed)
     nodes = [LocalCore(record(n).endpoint_id, rng) for n in range(30)]
     for number, node in enumerate(nodes):

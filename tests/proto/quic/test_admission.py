@@ -1,4 +1,4 @@
-"""The valve in front of the connection table: limits and their neighbours; answers without state."""
+"""Admission in front of the connection table: limits at their exact values, and stateless answers."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from quic_net import QuicNet, secret
 from quic_packets import PING, cids, client_initial, crypto
 
-OPEN = {"retry_at_half_open": 10_000, "retry_at_initials_per_s": 1e9}  # no Retry: the limits behind it show
+# Without Retry, to reach the other limits.
+OPEN = {"retry_at_half_open": 10_000, "retry_at_initials_per_s": 1e9}
 
 
 def initials(net: QuicNet, count: int) -> list[bytes]:
-    """First flights of ``count`` different dials."""
+    """Return the first flights of ``count`` different dials."""
     core = EndpointCore(secret(99), alpns=[], limits=QuicLimits(max_dials=count), rng=net.rng)
     flights = []
     for _ in range(count):
@@ -184,7 +185,7 @@ def test_one_network_cannot_use_up_the_handshakes_of_all(hosts: list[str], accep
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_networks_with_a_rate_of_their_own_are_bounded(over: int) -> None:
-    """The least recently seen is forgotten, and has its burst again."""
+    """The least recently seen network is forgotten, and gets its full burst again."""
     net = QuicNet()
     server = net.host(
         2, limits=QuicLimits(**OPEN, handshakes_per_s=1e9, handshake_burst=10**9, max_half_open=10)

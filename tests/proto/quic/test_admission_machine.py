@@ -1,4 +1,4 @@
-"""Strangers in any number and order at the door of an endpoint: its bounds hold after every step."""
+"""Unknown clients in any number and order: the admission limits of an endpoint hold after every step."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def limits() -> QuicLimits:
 
 
 class Door(RuleBasedStateMachine):
-    """Clients say hello, obey a Retry or not, and never finish."""
+    """Clients send a ClientHello, may answer a Retry, and never complete the handshake."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -68,7 +68,7 @@ class Door(RuleBasedStateMachine):
     @rule(which=st.integers(0, 49))
     def obey_a_retry_and_say_no_more(self, which: int) -> None:
         data, address = self.waiting.pop(which % len(self.waiting))
-        if data[0] & 0xF0 != 0xF0:  # to answer anything else would prove the address
+        if data[0] & 0xF0 != 0xF0:  # an answer to any other packet would verify the address
             return
         client = self.clients[address]
         client.receive([(data, ("192.0.2.250", 1))], self.now)

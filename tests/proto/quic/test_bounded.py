@@ -1,7 +1,7 @@
-"""Memory follows what the application consumed: the regression tests of a security boundary.
+"""Memory use is limited by what the application has consumed: regression tests of a security boundary.
 
-``place`` makes an unmodified aioquic client send single bytes wherever its flow control allows: the attack of
-aioquic issue #589, where eleven such frames cost 1 GiB.
+``place`` makes an unmodified aioquic client send single bytes at any offset that flow control allows. This is
+the attack of aioquic issue #589, where eleven such frames cost 1 GiB.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ def test_half_a_window_is_the_step_of_credit() -> None:
     assert stream.max_stream_data_local == WINDOW
     inbound.consume(up, 1)
     assert stream.max_stream_data_local == WINDOW + WINDOW // 2
-    inbound.consume(up, 10 * WINDOW)  # more than was read: only what is unread counts
+    inbound.consume(up, 10 * WINDOW)  # more than was read: only unread bytes count
     assert stream.max_stream_data_local == 2 * WINDOW
     assert outstanding(inbound) <= CONNECTION_WINDOW
 
@@ -130,7 +130,7 @@ def test_all_streams_together_share_the_connection_window() -> None:
 
 
 def test_bytes_at_doubling_offsets_get_no_further_credit() -> None:
-    """The attack of issue #589."""
+    """The attack of aioquic issue #589."""
     net = QuicNet()
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)
@@ -158,7 +158,7 @@ def test_holes_in_every_stream_stay_within_the_connection_window() -> None:
     for _ in range(100):
         up = dialled.open_uni()
         place(dialled._quic, dialled._quic._streams[up], WINDOW - 1)
-        dialled._quic._remote_max_data_used = 0  # an attacker does not count
+        dialled._quic._remote_max_data_used = 0  # an attacker ignores the limit
         push(client, dialled)
         net.run(0.05)
         if server.of(Closed):
@@ -198,17 +198,17 @@ def test_a_stream_of_holes_costs_little_cpu() -> None:
         server.core.receive([(data, client.address)], net.now)
         server.core.transmit(net.now)
     assert not server.core.connections
-    assert time.process_time() - cpu < 0.2  # 256 of 2,000 are looked at; all of them would cost a second
+    assert time.process_time() - cpu < 0.2  # only 256 of 2,000 are processed; all of them would take a second
 
 
-# --- The handshake, before anybody is authenticated --------------------------------------------------------
+# --- the handshake, before the peer is authenticated --------------------------------------------------------
 
 
 def test_handshake_data_is_bounded_before_authentication() -> None:
-    """aioquic 1.7.2 collects a TLS message of up to 16 MiB, copying it again with every packet."""
+    """aioquic 1.7.2 collects a TLS message of up to 16 MiB and copies it again with every packet."""
     net = QuicNet()
     server = net.host(2, limits=QuicLimits(handshake_deadline_s=60))
-    message = b"\x01\xff\xff\xff" + bytes(MIB)  # a ClientHello that says it has 16 MiB
+    message = b"\x01\xff\xff\xff" + bytes(MIB)  # a ClientHello that declares 16 MiB
     fed = 0
     for n in range(200):
         piece = message[fed : fed + 1_000]
@@ -245,7 +245,7 @@ def client_address() -> tuple[str, int]:
     return ("203.0.113.5", 5)
 
 
-# --- Credit of streams that end early ---------------------------------------------------------------------
+# --- credit of streams that end early -----------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("way", ["reset", "stop", "end"])
@@ -310,7 +310,7 @@ def test_streams_beyond_the_limit_end_the_connection(way: str) -> None:
     client, server = net.pair(streams_uni=3, streams_bidi=3)
     dialled, _ = net.connect(client, server)
     quic = dialled._quic
-    quic._remote_max_streams_uni = quic._remote_max_streams_bidi = 100  # an attacker does not care
+    quic._remote_max_streams_uni = quic._remote_max_streams_bidi = 100  # an attacker ignores the limit
     for n in range(4):
         assert server.live, n
         stream = quic.get_next_available_stream_id(is_unidirectional=way == "uni")
@@ -338,7 +338,7 @@ def test_a_flood_of_short_streams_leaves_nothing_behind() -> None:
         assert len(quic._freed) <= 2
 
 
-# --- The sending side -------------------------------------------------------------------------------------
+# --- the sending side ---------------------------------------------------------------------------------------
 
 
 def test_backlog_and_acked_follow_the_acknowledgements() -> None:
@@ -409,7 +409,7 @@ def test_what_breaks_in_the_library_ends_one_connection_only() -> None:
     other = net.host(3, host="203.0.113.3")
     dialled, inbound = net.connect(client, server)
     net.connect(other, server)
-    inbound._quic._payload_received = None  # whatever breaks in the library
+    inbound._quic._payload_received = None  # causes an exception inside the library
     dialled.send(dialled.open_uni(), b"x", is_end=True)
     client.pump()
     net.run(1)

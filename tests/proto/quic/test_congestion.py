@@ -1,6 +1,6 @@
-"""Delivery times over a lossy bottleneck of 20 Mbit/s, 50 ms, under a virtual clock (trust.md section 0.10).
+"""Delivery times over a lossy bottleneck of 20 Mbit/s and 50 ms, on a virtual clock.
 
-Flows that compete share one queue. Everything is deterministic but key material.
+Competing flows share one queue. Everything but key material is deterministic.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def bottleneck(*, loss: float = 0.0, queue_s: float = 0.1, seed: int = 1) -> Qui
 def delivery_times(
     controller: str, *, loss: float, rate: int, seconds: int, seed: int = 1, is_acked_late: bool = False
 ) -> list[float]:
-    """Seconds from `send` to arrival of every message, sorted; missing ones count as infinite."""
+    """Return the seconds from `send` to arrival of every message, sorted; missing ones count as infinite."""
     net = bottleneck(loss=loss, seed=seed)
     limits = QuicLimits(congestion_control=controller, max_stream_backlog_bytes=16 * MIB)
     client, server = net.host(1, limits=limits), net.host(2, limits=limits, host="198.51.100.1")
@@ -52,7 +52,7 @@ def delivery_times(
 
 
 def rates(*controllers: str, queue_s: float = 0.1, loss: float = 0.0) -> tuple[list[float], float]:
-    """Mbit/s of bulk flows over one bottleneck for three seconds, and the share of packets dropped."""
+    """Return the Mbit/s of bulk flows over one bottleneck for three seconds, and the share of drops."""
     net = bottleneck(queue_s=queue_s, loss=loss)
     server = net.host(9, host="198.51.100.1")
     flows = []
@@ -96,13 +96,13 @@ def test_messages_arrive_in_time_over_a_lossy_path(
 
 
 def test_chance_is_not_taken_for_an_overrun_in_the_long_run() -> None:
-    """Few packets per round: now and then three of them are lost, which says nothing about the queue."""
+    """With few packets per round trip, three random losses in one round do not indicate a full queue."""
     times = delivery_times(NAME, loss=0.05, rate=1_000, seconds=8)
     assert times[int(0.99 * len(times))] <= 0.5
 
 
 def test_what_stock_would_do() -> None:
-    """Why there is a controller of our own: Reno at 5 % loss."""
+    """Shows why there is an own controller: Reno at 5 % loss."""
     times = delivery_times("reno", loss=0.05, rate=1_000, seconds=3)
     assert times[len(times) // 2] > 0.5
 
@@ -120,7 +120,7 @@ def test_a_shallow_queue_is_not_overrun() -> None:
 
 
 def test_equal_flows_share_a_shallow_queue() -> None:
-    """Without a ceiling after overruns the two drop a fifth of all packets."""
+    """Without an upper limit after a queue overflow, the two flows drop a fifth of all packets."""
     shares, dropped = rates(NAME, NAME, queue_s=0.02)
     assert min(shares) > 0.5 * max(shares)
     assert sum(shares) > 14
@@ -133,7 +133,7 @@ def test_chance_loss_costs_little_rate() -> None:
 
 
 def test_equal_flows_share() -> None:
-    """The first one keeps a head start of up to two to one for a while: there is no probing of the RTT."""
+    """The first flow may keep twice the rate of the other for a while, because the RTT is not probed."""
     shares, dropped = rates(NAME, NAME)
     assert min(shares) > 0.4 * max(shares)
     assert dropped < 0.05

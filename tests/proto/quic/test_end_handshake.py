@@ -1,4 +1,4 @@
-"""What is freed when a handshake is confirmed is needed by nobody."""
+"""The handshake state that is freed after confirmation is not needed later."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_late_packets_of_the_handshake_change_nothing() -> None:
 
 
 def test_a_client_reads_tickets_and_a_server_refuses_everything() -> None:
-    """Rust servers send two tickets after the handshake, which we do not use."""
+    """Rust servers send two session tickets after the handshake, which we do not use."""
     net = QuicNet()
     dialled, inbound = net.connect(*net.pair())
     net.run(1)

@@ -1,4 +1,4 @@
-"""Two or more endpoint cores under a virtual clock: dial, accept, life and end of connections."""
+"""Endpoint cores on a virtual clock: dial, accept, lifetime and end of connections."""
 
 from __future__ import annotations
 
@@ -66,10 +66,10 @@ def test_stream_data_arrives_complete_in_both_directions(seed: int, loss: float)
 
 
 def test_a_dial_is_established_by_handshake_done_only() -> None:
-    """TLS 1.3: the client's handshake is complete before the server judged its key (iroh-wire.md 1.4)."""
+    """In TLS 1.3 the client's handshake completes before the server has checked the client's key."""
     net = QuicNet()
     client, server = net.pair()
-    # The server's first flight passes; afterwards nothing of its does.
+    # Only the server's first flight passes.
     net.passes = lambda _data, source, _target: source != server.address or net.now < 1000.02
     dialled = client.dial(server, timeout_s=3)
     net.run(2.9)
@@ -80,7 +80,7 @@ def test_a_dial_is_established_by_handshake_done_only() -> None:
     assert isinstance(client.of(DialFailed)[0].error, DialTimeout)
 
 
-# --- Several addresses ------------------------------------------------------------------------------------
+# --- several addresses --------------------------------------------------------------------------------------
 
 
 def test_the_first_flight_goes_to_every_candidate_and_the_responder_is_selected() -> None:
@@ -96,7 +96,10 @@ def test_the_first_flight_goes_to_every_candidate_and_the_responder_is_selected(
 
 
 def test_what_a_liar_can_make_us_send_to_somebody() -> None:
-    """E3: eight ports of one victim in a record, dialled for ten seconds: six datagrams each, no goodbye."""
+    """A false record with eight ports of one victim, dialled for ten seconds: six datagrams each.
+
+    No CONNECTION_CLOSE is sent to them.
+    """
     net = QuicNet()
     client, server = net.pair()
     victims = [SocketAddr(DEAD.host, port) for port in range(8)]
@@ -121,7 +124,7 @@ def test_somebody_else_at_one_address_does_not_spoil_the_dial() -> None:
     net = QuicNet()
     client, server = net.pair()
     stranger = net.host(3, host="203.0.113.3")
-    # The stranger answers first: the right one is farther away.
+    # The wrong endpoint answers first: the right one is farther away.
     held: list = []
     net.passes = lambda data, source, target: (
         target != server.address or net.now > 1000.01 or held.append(data)
@@ -133,7 +136,7 @@ def test_somebody_else_at_one_address_does_not_spoil_the_dial() -> None:
 
 
 def test_a_candidate_that_answers_and_falls_silent_is_dropped() -> None:
-    """Who saw our Initial can answer it with a packet that decrypts, and take the handshake hostage."""
+    """An attacker who saw our Initial can answer it with a valid packet and then block the handshake."""
     net = QuicNet()
     client, server = net.pair(dial_stall_s=2.0)
     hostage_taker = SocketAddr("203.0.113.3", 3)
@@ -215,7 +218,10 @@ def test_a_given_up_dial_tells_the_server_and_leaves_nothing() -> None:
 
 @pytest.mark.parametrize("by_server", [True, False])
 def test_what_is_over_needs_no_garbage_collector(*, by_server: bool) -> None:
-    """M4: 44 KiB of each connection would wait for it, megabytes while somebody knocks and errs."""
+    """Otherwise 44 KiB of each connection would stay until the garbage collector runs.
+
+    Failing handshakes could add up to megabytes.
+    """
     net = QuicNet()
     client, server = net.pair()
     ends = net.connect(client, server)
@@ -245,7 +251,7 @@ def test_dials_are_bounded() -> None:
         client.dial(server, DEAD)
 
 
-# --- How many ---------------------------------------------------------------------------------------------
+# --- connection limits --------------------------------------------------------------------------------------
 
 
 def test_connections_are_refused_politely_from_the_limit_on() -> None:
@@ -323,7 +329,7 @@ def test_the_limit_holds_when_handshakes_overlap() -> None:
 
 @pytest.mark.parametrize(("places", "comes_in"), [(4, True), (5, False), (6, True)])
 def test_a_place_is_kept_for_a_dial_of_ours(places: int, comes_in: bool) -> None:
-    """S1: of five, when one is left; whoever knocks meanwhile does not take it."""
+    """With five slots or more, the last free one is reserved for our own dials."""
     net = QuicNet()
     server = net.host(2, limits=QuicLimits(max_connections=places), host="198.51.100.1")
     clients = [net.host(10 + n, host=f"203.{n}.113.1") for n in range(5)]
@@ -356,7 +362,7 @@ def test_without_alpns_everybody_is_refused() -> None:
     net.connect(server, client)
 
 
-# --- Streams ----------------------------------------------------------------------------------------------
+# --- streams ------------------------------------------------------------------------------------------------
 
 
 def test_reset_and_stop_reach_the_other_side() -> None:
@@ -406,7 +412,7 @@ def test_the_peer_limits_our_streams_and_lets_more_in_as_they_end(streams_uni: i
         dialled.open_uni()
 
 
-# --- Life and end -----------------------------------------------------------------------------------------
+# --- lifetime and end ---------------------------------------------------------------------------------------
 
 
 def test_close_code_and_reason_arrive() -> None:
@@ -449,7 +455,10 @@ def test_a_lost_close_is_repeated_when_the_peer_talks_on() -> None:
 
 
 def test_after_the_farewell_a_late_packet_gets_a_reset() -> None:
-    """To a client only: a client's first connection id has no token, so servers wait for the idle time."""
+    """Only clients get a reset; servers wait for the idle timeout.
+
+    The reason is that a client's first connection id has no stateless reset token.
+    """
     net = QuicNet()
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)
@@ -485,11 +494,11 @@ def test_an_idle_connection_is_kept_alive() -> None:
     assert client.live
     assert server.live
     pings = [at for at, source, _, _ in net.sent]
-    assert len(pings) <= 2 * 300 / 4  # one ping and one acknowledgement per 4-6 s
+    assert len(pings) <= 2 * 300 / 4  # one PING and one acknowledgement per 4-6 s
 
 
 def test_many_peers_hear_from_us_at_the_same_moments() -> None:
-    """An idle node wakes up a few times in five seconds, however many its peers are."""
+    """An idle node wakes up a few times in five seconds, whatever the number of its peers."""
     net = QuicNet()
     hub = net.host(1)
     peers = [net.host(2 + n, host="198.51.100.1") for n in range(24)]
@@ -505,7 +514,7 @@ def test_many_peers_hear_from_us_at_the_same_moments() -> None:
 
 
 def test_a_dead_peer_is_noticed_within_sixteen_seconds() -> None:
-    """Three heartbeats without an answer (trust.md G23), long before the negotiated idle time."""
+    """Three unanswered keep-alives end the connection, long before the negotiated idle timeout."""
     net = QuicNet()
     client, server = net.pair()
     net.connect(client, server)
@@ -514,13 +523,13 @@ def test_a_dead_peer_is_noticed_within_sixteen_seconds() -> None:
     net.passes = lambda *_: False
     assert net.run(100, lambda: bool(client.of(Closed) and server.of(Closed)))
     assert {e.lost.kind for e in client.of(Closed) + server.of(Closed)} == {LossKind.IDLE}
-    assert 9 <= net.now - start <= 16  # counted from the last datagram, at most a heartbeat before the cut
+    assert 9 <= net.now - start <= 16  # counted from the last datagram, at most one keep-alive earlier
     assert client.core.counters.idle_timeouts == 1
 
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_a_path_that_works_one_way_only_ends_too(way: str) -> None:
-    """The deaf side gives up first and says so; the other heard its heartbeats until then."""
+    """The side that receives nothing closes first; the other one still received keep-alives until then."""
     net = QuicNet()
     client, server = net.pair()
     net.connect(client, server)
@@ -595,7 +604,7 @@ def test_the_peer_may_move_to_another_address() -> None:
 
 
 def test_pure_acknowledgements_do_not_pile_up() -> None:
-    """A receiver keeps every ACK packet on record until something of its own is acknowledged."""
+    """A receiver records every ACK packet until one of its own ack-eliciting packets is acknowledged."""
     net = QuicNet()
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)
@@ -631,12 +640,12 @@ def test_a_peer_that_acknowledges_nothing_is_not_acknowledged_for_ever(
     assert 200 < most <= 205
 
 
-# --- The clock --------------------------------------------------------------------------------------------
+# --- the clock ----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_after_a_deadline_the_next_one_is_later(seed: int) -> None:
-    """aioquic's loss timer does nothing at its exact deadline (1.7.2): without the nudge this never ends."""
+    """aioquic 1.7.2 does nothing at the exact deadline of its loss timer; without a correction this loops."""
     net = QuicNet(seed, loss=0.2)
     client, server = net.pair()
     dialled = client.dial(server, timeout_s=30)
@@ -656,7 +665,7 @@ def test_after_a_deadline_the_next_one_is_later(seed: int) -> None:
 
 
 def test_a_ping_pong_never_waits_for_a_timer() -> None:
-    """Neither the pacer nor a delayed acknowledgement holds a small message back."""
+    """Neither pacing nor a delayed acknowledgement holds a small message back."""
     net = QuicNet(latency_s=0.0001)
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)
@@ -673,11 +682,11 @@ def test_a_ping_pong_never_waits_for_a_timer() -> None:
         assert net.now - start == pytest.approx(0.0002, abs=1e-6)
 
 
-# --- Another network --------------------------------------------------------------------------------------
+# --- change of the network ----------------------------------------------------------------------------------
 
 
 def move(net: QuicNet, host: Host) -> None:
-    """Give the host another address; the old one leads nowhere from now on."""
+    """Give the host another address; the old one is unreachable from now on."""
     del net.hosts[host.address]
     host.address = SocketAddr("192.0.2.77", host.address.port)
     net.hosts[host.address] = host

@@ -1,4 +1,4 @@
-"""The short ways do what aioquic does: the same datagrams and calls go to a twin without them."""
+"""The fast paths behave like aioquic: a twin without them gets the same datagrams and calls."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_any_frames_in_any_order_mean_the_same_with_and_without(payloads: list[b
     dialled, inbound, now = connected()
     fast, stock = inbound._quic, twin(inbound._quic)
     datagrams = [sealed(dialled, payload) for payload in payloads]
-    datagrams += rng.choices(datagrams, k=2)  # repeated, later
+    datagrams += rng.choices(datagrams, k=2)  # repeated later
     if rng.random() < 0.5:
         rng.shuffle(datagrams)
     address = fast.get_peer_address()
@@ -74,7 +74,7 @@ def test_any_frames_in_any_order_mean_the_same_with_and_without(payloads: list[b
 
 @pytest.mark.parametrize("lost", [None, 0, 5, 19])
 def test_a_run_of_packets_counts_as_each_of_them(lost: int | None) -> None:
-    """In order, with one that is missing and comes last, with one too short to be a packet, and repeated."""
+    """In order, with one packet delayed, with one too short to be valid, and repeated."""
     dialled, inbound, now = connected()
     fast, stock = inbound._quic, twin(inbound._quic)
     at = fast._streams[2].receiver.highest_offset
@@ -93,11 +93,11 @@ def test_a_run_of_packets_counts_as_each_of_them(lost: int | None) -> None:
 @settings(deadline=None, max_examples=40)
 @given(st.lists(st.tuples(st.integers(1, 9_000), st.sampled_from([0.0, 0.0004, 0.003, 0.02])), max_size=12))
 def test_what_leaves_is_the_same_to_the_byte(writes: list[tuple[int, float]]) -> None:
-    """One stream, no loss: aioquic serves streams in a set's order, and a gap in a packet of its own."""
+    """One stream, no loss: aioquic's stream order is that of a set, and it sends gaps in separate packets."""
     dialled, inbound, now = connected(probed_datagram_bytes=1_200)
     fast, stock, peer = dialled._quic, twin(dialled._quic), inbound._quic
     for quic in (fast, stock):
-        quic._loss._cc.congestion_window = MIB  # at its edge aioquic sends slivers, and we wait
+        quic._loss._cc.congestion_window = MIB  # near the limit aioquic sends tiny packets; we wait
     for size, pause in writes:
         flights = []
         for quic in (fast, stock):
@@ -155,7 +155,7 @@ def test_windows_hold_to_the_byte_on_the_short_way(
     credit = min(stream.max_stream_data_local - begun, quic._local_max_data.value - quic._local_max_data.used)
     assert 900 < credit < 1_000
     frame = stream_frame(2, begun, bytes(credit + beyond), with_end=False, with_size=True)
-    if survives:  # or aioquic would be what is tested
+    if survives:  # ensures that the fast path handles the frame
         monkeypatch.setattr(BoundedConnection, "_handle_stream_frame", None)
     quic.receive_datagram(sealed(dialled, frame), quic.get_peer_address(), now)
     assert (quic.close_event is None) == survives
@@ -177,7 +177,7 @@ def test_a_fast_sender_need_not_wait_out_our_delay(packets: int, is_due: bool) -
 
 
 def test_a_heartbeat_is_answered_at_once() -> None:
-    """And needs no timer of its own."""
+    """It needs no timer."""
     dialled, inbound, now = connected()
     quic = inbound._quic
     quic.receive_datagram(sealed(dialled, b"\1"), quic.get_peer_address(), now)
@@ -186,7 +186,7 @@ def test_a_heartbeat_is_answered_at_once() -> None:
 
 
 def test_a_transfer_takes_the_short_ways(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Or the tests above compare aioquic with itself."""
+    """Otherwise the tests above would compare aioquic with itself."""
     long_ways = []
 
     def count(name: str) -> None:
@@ -243,7 +243,7 @@ def test_a_connection_id_that_got_lost_is_announced_again() -> None:
     assert net.run(0.1, lambda: bool(lost))
     assert len(dialled._quic._peer_cid_available) == ids - 1
     net.passes = lambda *_: True
-    for _ in range(10):  # by the short way; what is acknowledged of them shows the loss
+    for _ in range(10):  # sent by the fast path; their acknowledgements reveal the loss
         inbound.send(stream, b"word", is_end=False)
         server.pump()
         net.run(0.002)

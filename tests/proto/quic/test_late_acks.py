@@ -1,4 +1,7 @@
-"""Neighbours that talk little acknowledge late: what is lost, ends or is urgent does not wait."""
+"""Delayed acknowledgements between neighbors with little traffic.
+
+Losses, closes and urgent data do not wait.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ LATENCY_S = 0.01
 
 
 class Talk:
-    """Two ends that acknowledge late, if they agreed to, with a stream from client to server."""
+    """Two endpoints with a stream from client to server; with ``agreed`` both delay acknowledgements."""
 
     def __init__(self, *, agreed: bool = True) -> None:
         self.net = QuicNet(latency_s=LATENCY_S)
@@ -38,7 +41,7 @@ class Talk:
         self._send(self.client, self.ours, self.up, is_end=is_end)
 
     def say_in_vain(self) -> None:
-        """Say something that gets lost."""
+        """Send data that gets lost."""
         self.net.passes = lambda *_: False
         self.say()
         self.net.run(0.05)
@@ -52,7 +55,7 @@ class Talk:
         self.say()
 
     def acked_after_s(self) -> float:
-        """Say how long after the first datagram everything was acknowledged."""
+        """Return the seconds from the first datagram until everything was acknowledged."""
         assert self.net.run(2, lambda: not self.ours.is_waiting_for_ack)
         return self.net.now - self.net.sent[0][0]
 
@@ -65,7 +68,7 @@ def test_a_lone_packet_is_acknowledged_late() -> None:
     talk.say()
     assert talk.acked_after_s() == pytest.approx(LIMITS.late_ack_s + 2 * LATENCY_S, abs=0.002)
     talk.net.run(1)
-    assert talk.datagrams() == 2  # nobody thought that it was lost
+    assert talk.datagrams() == 2  # no retransmission
 
 
 @pytest.mark.parametrize(

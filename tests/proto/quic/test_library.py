@@ -1,4 +1,4 @@
-"""aioquic is the release that was reviewed, and nothing but."""
+"""The installed aioquic is exactly the release that was reviewed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever arrives, ``receive`` never raises, and what breaks is one connection at most."""
+"""For any input ``receive`` never raises, and at most one connection fails."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_bytes_of_strangers_never_raise(batch: list[bytes]) -> None:
 @settings(deadline=None)
 @given(st.data())
 def test_damaged_datagrams_never_raise(data: st.DataObject) -> None:
-    """Flip, cut, double and delay anything, from the first Initial on; what gets through is intact."""
+    """Flip, cut, duplicate and delay datagrams from the first Initial on; accepted data is intact."""
     net = QuicNet(data.draw(st.integers(0, 2**16)))
     client, server = net.pair()
 
@@ -117,7 +117,7 @@ def test_any_hello_never_raises(message: bytes, has_length: bool) -> None:
 @settings(deadline=None)
 @given(st.binary(max_size=80) | frame, st.booleans())
 def test_any_transport_parameters_never_raise(parameters: bytes, is_client: bool) -> None:
-    """quinn died of these twice (trust.md section 1)."""
+    """quinn had two crashes of this kind."""
     net = QuicNet()
     client, server = net.pair()
     original = BoundedConnection._serialize_transport_parameters

@@ -1,4 +1,4 @@
-"""A connection whose client finds a better way to the server while it lives."""
+"""An open connection whose client finds a better path to the server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DEAD = SocketAddr("203.0.113.9", 9)
 
 
 class Relay:
-    """A third host that passes datagrams on between two, under its own address."""
+    """A third host that forwards datagrams between two others, using its own address."""
 
     def __init__(self, net: QuicNet, one: Host, two: Host) -> None:
         self.core, self.bytes_in = self, 0
@@ -38,7 +38,7 @@ class Relay:
 
 
 def relayed() -> tuple:
-    """Net, both hosts, both ends of a connection through the relay."""
+    """Return the net, both hosts, and both ends of a connection through the relay."""
     net = QuicNet()
     client, server = net.pair()
     Relay(net, client, server)
@@ -96,7 +96,7 @@ def test_a_server_shows_itself_when_the_client_looks_for_it_but_cannot_move(is_m
 
 @pytest.mark.parametrize("has_server_another_port", [False, True])
 def test_routers_are_passed_when_both_write(has_server_another_port: bool) -> None:
-    """Home routers before both; or one that takes another port for everybody, and none before the client."""
+    """Both have home routers, or only the server has one, which uses a separate port per destination."""
     net, client, server, dialled, inbound = relayed()
     written = set()
 

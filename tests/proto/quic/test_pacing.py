@@ -1,19 +1,19 @@
-"""The pace follows the window, whatever the handshake took and however seldom somebody works."""
+"""Pacing follows the congestion window, independent of the handshake's RTT and of wake-up intervals."""
 
 from __future__ import annotations
 
 import pytest
 
-from kukuri_sidecar.proto.quic.beat import BEAT_S
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 from kukuri_sidecar.proto.quic.pacing import RATE_GAIN, Pacer
+from kukuri_sidecar.proto.quic.send_batcher import BATCH_INTERVAL_S
 from quic_net import QuicNet
 
 PACKET_BYTES = 1_200
 
 
 def test_a_slow_handshake_does_not_slow_down_what_follows() -> None:
-    """10 MB/s from the first moment: little waits, though the first round trip took 100 times as long."""
+    """At 10 MB/s from the start little data is queued, although the handshake's RTT was 100 times longer."""
     net = QuicNet(latency_s=0.02)
     client, server = net.pair()
     dialled, _ = net.connect(client, server)
@@ -27,7 +27,7 @@ def test_a_slow_handshake_does_not_slow_down_what_follows() -> None:
     assert most <= 250_000
 
 
-@pytest.mark.parametrize("passes_every_s", [0.001, BEAT_S, 2 * BEAT_S])
+@pytest.mark.parametrize("passes_every_s", [0.001, BATCH_INTERVAL_S, 2 * BATCH_INTERVAL_S])
 def test_who_works_in_beats_sends_as_much_as_who_always_does(passes_every_s: float) -> None:
     pacer = Pacer(BandwidthModel(max_datagram_size=PACKET_BYTES), max_datagram_size=PACKET_BYTES)
     now, window, rtt_s, sent = 1.0, 200 * PACKET_BYTES, 0.02, 0

@@ -1,4 +1,4 @@
-"""Our window of packet numbers knows what aioquic's knows."""
+"""Our window of received packet numbers behaves like aioquic's."""
 
 from __future__ import annotations
 

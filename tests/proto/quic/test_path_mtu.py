@@ -1,4 +1,4 @@
-"""Datagrams grow where the path takes them, and shrink when it stops."""
+"""The datagram size grows when the path allows it, and shrinks when it no longer does."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quic_net import Host, QuicNet
 
 
 def transfer(net: QuicNet, client: Host, server: Host, dialled, size: int) -> int:
-    """Send so many bytes; return the largest datagram of the last quarter."""
+    """Send ``size`` bytes; return the largest datagram of the last quarter."""
     up = dialled.open_uni()
     dialled.send(up, bytes(size), is_end=True)
     client.pump()
@@ -49,7 +49,7 @@ def test_small_messages_try_nothing() -> None:
         dialled.send(up, bytes(500), is_end=False)
         client.pump()
         net.run(0.01)
-    assert max(len(data) for *_, data in net.sent) == 1_200  # the handshake's
+    assert max(len(data) for *_, data in net.sent) == 1_200  # the size used in the handshake
 
 
 def test_each_size_is_tried_once_and_one_at_a_time() -> None:

@@ -1,4 +1,4 @@
-"""When to ask and when to ping, as a script; and two routers that let nobody in who was not written to."""
+"""Hole punching: times of queries and pings, and two routers that block unsolicited packets."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from kukuri_sidecar.proto.quic.punching import (
     MAX_ASKS,
     MAX_UNANSWERED,
     PINGS_AT_S,
-    Ping,
     Punching,
+    PunchPing,
     Say,
     Step,
 )
@@ -23,7 +23,7 @@ HERE, THERE = (SocketAddr("198.51.100.7", 1),), (SocketAddr("203.0.113.7", 2),)
 
 
 def play(punching: Punching, now: float) -> list[tuple[float, Step]]:
-    """Let time pass until nothing is due any more; return the steps with their times since ``now``."""
+    """Let time pass until nothing is due; return the steps with their times since ``now``."""
     steps, start = [], now
     while (due := punching.deadline()) != inf:
         assert due > now
@@ -36,12 +36,12 @@ def test_both_ping_several_times_once_they_know_of_each_other() -> None:
     ours, theirs = Punching(), Punching()
     (question,) = ours.begin(0.0)
     assert question == Say(1, is_answer=False)
-    assert theirs.asked(1, HERE, 0.0) == [Say(1, is_answer=True), Ping(HERE)]
-    assert ours.answered(1, THERE, 0.0) == [Ping(THERE)]
+    assert theirs.asked(1, HERE, 0.0) == [Say(1, is_answer=True), PunchPing(HERE)]
+    assert ours.answered(1, THERE, 0.0) == [PunchPing(THERE)]
     assert ours.is_mutual
     assert theirs.is_mutual
-    assert play(ours, 0.0) == [(at, Ping(THERE)) for at in PINGS_AT_S[1:]]
-    assert play(theirs, 0.0) == [(at, Ping(HERE)) for at in PINGS_AT_S[1:]]
+    assert play(ours, 0.0) == [(at, PunchPing(THERE)) for at in PINGS_AT_S[1:]]
+    assert play(theirs, 0.0) == [(at, PunchPing(HERE)) for at in PINGS_AT_S[1:]]
 
 
 def test_a_lost_answer_is_repeated_without_new_pings() -> None:
@@ -56,15 +56,15 @@ def test_answers_that_nobody_asked_for_ping_nobody() -> None:
     assert ours.answered(0, THERE, 0.0) == []
     ours.begin(0.0)
     assert ours.answered(2, THERE, 0.0) == []
-    assert ours.answered(1, THERE, 0.0) == [Ping(THERE)]
+    assert ours.answered(1, THERE, 0.0) == [PunchPing(THERE)]
     assert ours.answered(1, HERE, 0.0) == []
 
 
 def test_who_is_nowhere_is_expected_from_anywhere() -> None:
-    """Its router takes another port for us, which nobody can know before its ping is here."""
+    """Its router uses a separate port per destination, which is unknown until its ping arrives."""
     ours = Punching()
     ours.begin(0.0)
-    assert ours.answered(1, (), 0.0) == [Ping(())]
+    assert ours.answered(1, (), 0.0) == [PunchPing(())]
 
 
 def test_a_plain_node_is_asked_a_few_times_and_then_left_in_peace() -> None:

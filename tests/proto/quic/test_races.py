@@ -1,4 +1,4 @@
-"""The bound on connections in random interleavings of dials, visits and goodbyes."""
+"""The limit of connections under random interleavings of dials, inbound connections and closes."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ from quic_net import Host, QuicNet
 
 MOST = 3
 EVERYBODY = 5
-LENGTH_S = 0.2  # three handshakes; most of what happens overlaps
+LENGTH_S = 0.2  # three handshakes, so that most events overlap
 
 
 def play(seed: int) -> tuple[int, Host]:
-    """Let everybody and the full host dial one another at random moments; return its most connections."""
+    """Let all hosts and the limited one dial each other at random times.
+
+    Returns the largest number of connections that it had.
+    """
     rng = Random(seed)
     net = QuicNet(seed, latency_s=rng.uniform(0.001, 0.03), loss=rng.choice([0.0, 0.1]))
     net.is_recording = False

@@ -1,4 +1,4 @@
-"""Every way to be somebody else must fail, on both sides, and never be accepted first."""
+"""Every kind of false identity must fail, on both sides, without being accepted first."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def _name(value: object) -> str:
 
 
 class X509:
-    """A certificate as the rest of the world has them, as far as bytes go."""
+    """The bytes of a usual X.509 certificate."""
 
     def public_bytes(self, _encoding: object) -> bytes:
         return bytes.fromhex("3082010a0282010100") + bytes(257)
@@ -183,7 +183,7 @@ def test_a_server_with_the_dialled_key_on_display_but_not_in_hand_is_refused(
 def test_no_tickets_no_server_name_one_version_one_group_one_signature(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(RawKeyContext, "end_handshake", lambda _: None)  # which forgets all of it
+    monkeypatch.setattr(RawKeyContext, "end_handshake", lambda _: None)  # it would delete this state
     net = QuicNet()
     client, server = net.pair()
     dialled, inbound = net.connect(client, server)

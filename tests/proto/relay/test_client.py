@@ -29,7 +29,7 @@ RESTARTING = bytes([wire.FrameType.RESTARTING])
 
 @pytest.fixture
 def served(rng: Random) -> RelayClient:
-    """Served since the moment 1."""
+    """Return a client that the relay has accepted at time 1."""
     client = RelayClient(SECRET, rng, 0.0)
     assert client.receive(wire.encode_challenge(b"c" * 16), 0.5) == [wire.answer(b"c" * 16, SECRET)]
     effects = client.receive(wire.CONFIRMED_FRAME, 1.0)

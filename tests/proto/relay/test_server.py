@@ -19,7 +19,7 @@ def table(rng: Random) -> RelayTable:
 
 
 def join(table: RelayTable, connection: str, secret: SecretKey) -> list:
-    """Let a connection prove its id; return what happens then."""
+    """Let a connection prove its id; return the effects."""
     [greeting] = table.opened(connection)
     return table.receive(connection, wire.answer(greeting.message[1:], secret))
 

@@ -1,4 +1,4 @@
-"""The configuration a host may set: one struct per group, JSON names, units in names, bounds in the types."""
+"""The configuration fields: one struct per group, with JSON names, units in names and bounds in the types."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 MAX_BOOTSTRAP_PEERS = 64
-OFF = "off"  # null for an address family in a patch, where null takes our value away
+OFF = "off"  # switches an address family off; in a patch, null removes the application's value instead
 
 
 Mode = Literal["raw", "auto", "signed"]
@@ -16,100 +16,211 @@ Scheme = Literal["announce", "tracker", "provider"]
 
 
 class NetConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Sockets."""
+    """Network sockets and addresses."""
 
-    bind_v4: Annotated[str | None, Meta(description="address of the IPv4 socket; null or off: no IPv4")] = (
-        "0.0.0.0:0"
-    )
-    bind_v6: Annotated[str | None, Meta(description="address of the IPv6 socket; null or off: no IPv6")] = (
-        "[::]:0"
-    )
+    bind_v4: Annotated[
+        str | None,
+        Meta(
+            description='IPv4 address and UDP port to use; port 0: the system chooses a free port. "off" or '
+            'null: no IPv4 (in `config.set`, use "off").'
+        ),
+    ] = "0.0.0.0:0"
+    bind_v6: Annotated[
+        str | None,
+        Meta(
+            description='IPv6 address and UDP port to use; port 0: the system chooses a free port. "off" or '
+            'null: no IPv6 (in `config.set`, use "off").'
+        ),
+    ] = "[::]:0"
     advertise: Annotated[
-        list[str], Meta(max_length=8, description="extra host:port to publish (port forwarding)")
+        list[str],
+        Meta(
+            max_length=8,
+            description="Additional addresses at which others can reach this node, as `ip:port`, for "
+            "instance with manual port forwarding.",
+        ),
     ] = []
     port_mapping: Annotated[
-        bool, Meta(description="ask the router to let peers in at a port (PCP, NAT-PMP, UPnP)")
+        bool,
+        Meta(
+            description="Ask the router to forward a UDP port to this node (PCP, NAT-PMP or UPnP), so that "
+            "peers on the internet can connect."
+        ),
     ] = True
     port_hours: Annotated[
         int,
-        Meta(ge=0, le=8_760, description="take another UDP port after so many hours, where port 0 says any"),
+        Meta(
+            ge=0,
+            le=8_760,
+            description="Change to another free UDP port about every so many hours, for privacy; only where "
+            "the configured port is 0. 0: never.",
+        ),
     ] = 0
     proxy_url: Annotated[
         str | None,
-        Meta(description="HTTP(S) proxy for pkarr relays and relays; null: as the environment says"),
+        Meta(
+            description="HTTP or HTTPS proxy for pkarr relays and iroh relays. null: the proxy that the "
+            "environment names (`https_proxy`, `http_proxy`, `all_proxy`, `no_proxy`)."
+        ),
     ] = None
 
 
 class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Dials and the life of a connection."""
+    """Timeouts and retries of connections, in milliseconds."""
 
-    timeout_ms: Annotated[int, Meta(ge=100, le=120_000, description="one dial over all addresses")] = 10_000
+    timeout_ms: Annotated[
+        int,
+        Meta(
+            ge=100,
+            le=120_000,
+            description="Time limit of one connection attempt, which tries all addresses of the peer.",
+        ),
+    ] = 10_000
     handshake_timeout_ms: Annotated[
-        int, Meta(ge=100, le=60_000, description="absolute limit of a handshake")
+        int, Meta(ge=100, le=60_000, description="Time limit of an inbound QUIC handshake.")
     ] = 5_000
-    keepalive_interval_ms: Annotated[int, Meta(ge=500, le=60_000, description="heartbeat, as iroh's")] = 5_000
+    keepalive_interval_ms: Annotated[
+        int,
+        Meta(
+            ge=500,
+            le=60_000,
+            description="Interval of keep-alive packets on an idle connection; the default is that of iroh.",
+        ),
+    ] = 5_000
     dead_after_ms: Annotated[
-        int, Meta(ge=1_000, le=600_000, description="silence until a peer is called disconnected")
+        int,
+        Meta(
+            ge=1_000,
+            le=600_000,
+            description="A peer that has sent nothing for so long counts as disconnected.",
+        ),
     ] = 15_000
     idle_timeout_ms: Annotated[
-        int, Meta(ge=1_000, le=600_000, description="QUIC transport parameter of new connections")
+        int,
+        Meta(
+            ge=1_000,
+            le=600_000,
+            description="QUIC idle timeout (`max_idle_timeout`) that is offered to the peer; applies to new "
+            "connections.",
+        ),
     ] = 30_000
-    backoff_min_ms: Annotated[int, Meta(ge=10, le=60_000, description="first pause between dials")] = 500
-    backoff_max_ms: Annotated[int, Meta(ge=100, le=3_600_000, description="longest pause between dials")] = (
-        60_000
-    )
+    backoff_min_ms: Annotated[
+        int,
+        Meta(
+            ge=10,
+            le=60_000,
+            description="Pause after the first failed attempt to connect to a peer; it doubles with each "
+            "further failure.",
+        ),
+    ] = 500
+    backoff_max_ms: Annotated[
+        int,
+        Meta(ge=100, le=3_600_000, description="Longest pause between two attempts to connect to a peer."),
+    ] = 60_000
 
 
 class GossipConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Defaults of topics."""
+    """Defaults and limits of topics."""
 
-    mode: Annotated[Mode, Meta(description="default for topic.join")] = "auto"
+    mode: Annotated[
+        Mode, Meta(description="Default of `mode` in `topic.join`: whether messages are signed.")
+    ] = "auto"
     max_message_bytes: Annotated[
         int,
         Meta(
-            ge=512, le=1_048_576, description="equal in the whole swarm; more than 4096 only in private ones"
+            ge=512,
+            le=1_048_576,
+            description="Default of `max_message_bytes` in `topic.join`. All members of a topic must use the "
+            "same value; that of iroh-gossip is 4096, so use more only if all members are yours.",
         ),
     ] = 4096
     announce_capabilities: Annotated[
         bool,
-        Meta(description="let sidecars recognise each other, for faster messages; Rust nodes never notice"),
+        Meta(
+            description="Let sidecars recognise each other. This makes hole punching possible and messages "
+            "faster; other iroh programs do not notice it."
+        ),
     ] = True
-    active_view: Annotated[int, Meta(ge=3, le=16, description="neighbours per topic")] = 5
+    active_view: Annotated[
+        int,
+        Meta(ge=3, le=16, description="Number of gossip neighbours per topic that the node tries to keep."),
+    ] = 5
 
 
 class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Bounds a host may move."""
+    """Limits that protect the node and its peers from overload."""
 
-    topics: Annotated[int, Meta(ge=1, le=1024, description="joined topics")] = 64
-    publish_per_s: Annotated[int, Meta(ge=1, le=100_000, description="burst 2x; above: rate_limited")] = 1000
+    topics: Annotated[int, Meta(ge=1, le=1024, description="Maximum number of joined and paused topics.")] = (
+        64
+    )
+    publish_per_s: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=100_000,
+            description="Messages per second that `topic.publish` accepts, for all topics together; twice as "
+            "many in a burst. Above that: error `rate_limited`.",
+        ),
+    ] = 1000
     messages_per_s_per_peer: Annotated[
-        int, Meta(ge=1, le=1_000_000, description="burst 2x; a quarter above: it is slowed down, then banned")
+        int,
+        Meta(
+            ge=1,
+            le=1_000_000,
+            description="Messages per second that one peer may send; twice as many in a burst. A peer that "
+            "sends over 25 % more is slowed down, and banned if it continues.",
+        ),
     ] = 1000
     bytes_per_s_per_peer: Annotated[
-        int, Meta(ge=65_536, le=1 << 30, description="burst 1 s; above: the peer is slowed down")
+        int,
+        Meta(
+            ge=65_536,
+            le=1 << 30,
+            description="Bytes per second that one peer may send for topics. A peer that sends more is "
+            "slowed down.",
+        ),
     ] = 4_194_304
     handshakes_per_s: Annotated[
-        int, Meta(ge=1, le=10_000, description="inbound, all peers; burst 2x; Retry under pressure")
+        int,
+        Meta(
+            ge=1,
+            le=10_000,
+            description="Inbound handshakes per second, from all peers together; twice as many in a burst. "
+            "Under load, clients must first prove their address (QUIC Retry).",
+        ),
     ] = 40
     connections_per_ip: Annotated[
-        int, Meta(ge=1, le=1024, description="inbound connections of one address")
+        int,
+        Meta(
+            ge=1,
+            le=1024,
+            description="Maximum number of inbound connections from one IP address; twice as many from one "
+            "public /24 (IPv4) or /48 (IPv6) network.",
+        ),
     ] = 8
-    dht_queries: Annotated[int, Meta(ge=1, le=256, description="questions to DHT nodes in flight")] = 64
+    dht_queries: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=256,
+            description="Maximum number of DHT queries that wait for an answer at the same time.",
+        ),
+    ] = 64
 
 
-LEAST_CAP_BYTES_PER_S = 8_192  # ours: below it even handshakes and heartbeats are late
+LEAST_CAP_BYTES_PER_S = 8_192  # below it even handshakes and heartbeats are late
 
 
 class BandwidthConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Everything that UDP and relays carry for us, what we do for others included."""
+    """Limits for the whole network traffic of the node, including what it does for others."""
 
     up_bytes_per_s: Annotated[
         int,
         Meta(
             ge=0,
             le=1 << 40,
-            description="0: no cap; else at least 8192. Messages wait for their turn, publishes beyond it "
-            "are refused with rate_limited",
+            description="Maximum upload in bytes per second, at least 8192; 0: no limit. Messages wait until "
+            "they can be sent; if too many wait, `topic.publish` fails with `rate_limited`.",
         ),
     ] = 0
     down_bytes_per_s: Annotated[
@@ -117,33 +228,35 @@ class BandwidthConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
         Meta(
             ge=0,
             le=1 << 40,
-            description="0: no cap; else at least 8192. Peers that send more must wait",
+            description="Maximum download in bytes per second, at least 8192; 0: no limit. Peers that send "
+            "more are slowed down.",
         ),
     ] = 0
     adaptive: Annotated[
         bool,
         Meta(
-            description="send a peer no more than its path carries: what keeps the swarm together first, "
-            "then our own messages, then those of others"
+            description="Adapt to slow connections: send a peer no more than its connection carries. Control "
+            "messages go first, then messages of this node, then those passed on for others."
         ),
     ] = True
 
 
 class AdmissionConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Who may come in by himself."""
+    """Conditions for unknown peers that connect to this node."""
 
     pow_bits: Annotated[
         int,
         Meta(
             ge=0,
             le=32,
-            description="proof of work that strangers need while three quarters of max_peers are connected; "
-            "0: none. Plain iroh nodes have none",
+            description="Bits of proof of work that the endpoint id of an unknown peer must have while at "
+            "least 75 % of `max_peers` are connected. 0: none. Ordinary iroh nodes have no proof of work "
+            "and are refused then; sidecars get one by `identity.rotate`.",
         ),
     ] = 0
 
 
-PUBLIC_BOOTSTRAP_NODES = (  # api.md section 6
+PUBLIC_BOOTSTRAP_NODES = (
     "dht.libtorrent.org:25401",
     "dht.transmissionbt.com:6881",
     "router.bt.ouinet.work:6881",
@@ -151,130 +264,230 @@ PUBLIC_BOOTSTRAP_NODES = (  # api.md section 6
 
 
 class DhtConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The Mainline DHT."""
+    """The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server."""
 
     bootstrap_nodes: Annotated[
-        list[str], Meta(max_length=64, description="host:port; your own list makes a private DHT")
+        list[str],
+        Meta(
+            max_length=64,
+            description="DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get "
+            "a private DHT.",
+        ),
     ] = msgspec.field(default_factory=lambda: list(PUBLIC_BOOTSTRAP_NODES))
     mode: Annotated[
-        Literal["auto", "server", "client"], Meta(description="whether we answer others; client: never")
+        Literal["auto", "server", "client"],
+        Meta(
+            description="Whether this node answers queries of other DHT nodes. `server`: always. `client`: "
+            "never. `auto`: once it has proved to be reachable from the internet."
+        ),
     ] = "auto"
     republish_interval_ms: Annotated[
-        int, Meta(ge=60_000, le=6_000_000, description="our record; ± 10 %; nodes forget it after two hours")
+        int,
+        Meta(
+            ge=60_000,
+            le=6_000_000,
+            description="Interval at which this node publishes its addresses in the DHT again, in "
+            "milliseconds ± 10 %. DHT nodes delete them after two hours.",
+        ),
     ] = 3_600_000
-    persist_table: Annotated[bool, Meta(description="remember up to 200 good nodes per family")] = True
+    persist_table: Annotated[
+        bool,
+        Meta(
+            description="Store up to 200 good DHT nodes per address family in the profile, for a faster "
+            "start."
+        ),
+    ] = True
 
 
 class DnsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Endpoint records by DNS."""
+    """Search for the addresses of an endpoint by DNS."""
 
     origins: Annotated[
-        list[str], Meta(max_length=4, description="domains below which endpoints are looked up; iroh's")
+        list[str],
+        Meta(
+            max_length=4,
+            description="Domains in which endpoint ids are looked up; the default is the public server of "
+            "iroh.",
+        ),
     ] = msgspec.field(default_factory=lambda: ["dns.iroh.link."])
     servers: Annotated[
-        list[str], Meta(max_length=3, description="ip:port; empty: the servers that the system asks")
+        list[str],
+        Meta(
+            max_length=3,
+            description="DNS servers to ask, as `ip:port`. Empty: those of the operating system.",
+        ),
     ] = []
-    timeout_ms: Annotated[int, Meta(ge=100, le=30_000, description="of one question")] = 3_000
+    timeout_ms: Annotated[
+        int, Meta(ge=100, le=30_000, description="Time limit of one DNS query, in milliseconds.")
+    ] = 3_000
 
 
 class PkarrConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Endpoint records at pkarr relays, by HTTPS."""
+    """Pkarr relays: HTTPS servers that store the signed addresses of endpoints."""
 
     relays: Annotated[
-        list[str], Meta(max_length=4, description="URLs; all are asked, all are written to")
+        list[str],
+        Meta(
+            max_length=4,
+            description="URLs of the pkarr relays. All of them are asked for peers, and this node publishes "
+            "its addresses at all of them.",
+        ),
     ] = msgspec.field(default_factory=lambda: ["https://dns.iroh.link/pkarr"])
     republish_interval_ms: Annotated[
-        int, Meta(ge=10_000, le=86_400_000, description="our record; ± 10 %; iroh's five minutes")
+        int,
+        Meta(
+            ge=10_000,
+            le=86_400_000,
+            description="Interval at which this node publishes its addresses there again, in milliseconds ± "
+            "10 %; the default is that of iroh.",
+        ),
     ] = 300_000
-    timeout_ms: Annotated[int, Meta(ge=100, le=60_000, description="of one request")] = 10_000
+    timeout_ms: Annotated[
+        int, Meta(ge=100, le=60_000, description="Time limit of one request, in milliseconds.")
+    ] = 10_000
 
 
 class LocalConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Discovery on the local network."""
+    """Discovery on the local network by multicast."""
 
     interfaces: Annotated[
-        list[str], Meta(max_length=16, description="names of network interfaces; empty: all")
+        list[str], Meta(max_length=16, description="Names of the network interfaces to use. Empty: all.")
     ] = []
 
 
 class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What our records say of us."""
+    """Which addresses this node publishes in which place, so that others can find it by its endpoint id."""
 
     dns_pkarr: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],
-        Meta(description="at pkarr relays, which feed DNS; auto: as in the DHT"),
+        Meta(
+            description="At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only "
+            "the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay "
+            "is in use, otherwise IP addresses."
+        ),
     ] = "auto"
     dht: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],
-        Meta(description="in the DHT; auto: relay URLs while a relay is in use, else direct addresses"),
+        Meta(description="In the DHT; same values as `publish.dns_pkarr`."),
     ] = "auto"
     local: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],
-        Meta(description="the same for the local network"),
+        Meta(description="On the local network; same values as `publish.dns_pkarr`."),
     ] = "all"
     provider: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],
-        Meta(description="to providers of the host and plugins that keep our ticket; auto as above"),
+        Meta(
+            description="At registered providers and plugins of the kind `publish`; same values as "
+            "`publish.dns_pkarr`."
+        ),
     ] = "auto"
-    record_ttl_s: Annotated[int, Meta(ge=1, le=86_400, description="DNS TTL in our records, as iroh's")] = 30
+    record_ttl_s: Annotated[
+        int,
+        Meta(
+            ge=1,
+            le=86_400,
+            description="How long DNS servers may cache the published addresses, in seconds; the default is "
+            "that of iroh.",
+        ),
+    ] = 30
 
 
 class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """iroh relays, which carry datagrams where no direct way leads."""
+    """iroh relays: servers that forward encrypted packets between peers that cannot reach each other
+    directly.
+    """
 
     mode: Annotated[
         Literal["disabled", "fallback", "prefer", "only"],
         Meta(
-            description="fallback: where no direct way answers soon, until one is found through both "
-            "routers; prefer: the other way round; only: no other way, no address of ours told to anybody, "
-            "no DHT and no local network"
+            description="`fallback`: use a relay only while no direct connection is possible. `prefer`: use "
+            "a direct connection only while no relay works. `only`: always use relays; IP addresses are "
+            "not revealed to peers, and DHT and local network are off. `disabled`: never use relays."
         ),
     ] = "fallback"
     urls: Annotated[
-        list[str], Meta(max_length=4, description="our relays; others find us at the nearest of them")
+        list[str],
+        Meta(
+            max_length=4,
+            description="URLs of your relays. The node chooses the nearest one, through which others can "
+            "reach it. Relays of other peers need not be listed.",
+        ),
     ] = []
-    token: Annotated[str | None, Meta(description="what our relays want of their clients, if they do")] = None
+    token: Annotated[str | None, Meta(description="Access token for your relays, if they require one.")] = (
+        None
+    )
 
 
 class RendezvousConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Finding members of a topic by its name."""
+    """How members of a topic find each other without knowing a peer."""
 
     schemes: Annotated[
-        list[Scheme], Meta(max_length=3, description="default for topic.join; [] for none")
+        list[Scheme],
+        Meta(
+            max_length=3,
+            description="Default of `rendezvous.schemes` in `topic.join`: `announce` and `tracker` use the "
+            "DHT, `provider` the registered providers. Empty: no search.",
+        ),
     ] = msgspec.field(default_factory=lambda: list[Scheme](("announce", "provider")))
 
 
 class LogConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What goes to stderr."""
+    """Log output on stderr and in `log.get`."""
 
-    level: Annotated[Literal["debug", "info", "warning", "error"], Meta(description="least level shown")] = (
-        "info"
-    )
-    format: Annotated[Literal["json", "text"], Meta(description="one line per record")] = "json"
+    level: Annotated[
+        Literal["debug", "info", "warning", "error"], Meta(description="Lowest level that is logged.")
+    ] = "info"
+    format: Annotated[
+        Literal["json", "text"],
+        Meta(description="Format on stderr: one JSON object per line, or plain text."),
+    ] = "json"
     modules: Annotated[
         list[Annotated[str, Meta(pattern=r"^[a-z_.]{1,64}=(debug|info|warning|error)$")]],
-        Meta(max_length=32, description="levels of single parts, and all below them, as node.topics=debug"),
+        Meta(
+            max_length=32,
+            description="Other levels for single parts of the sidecar and everything below them, such as "
+            "`node.topics=debug`.",
+        ),
     ] = []
 
 
 class Config(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Everything a host may configure."""
+    """Configuration of the node. Every field is optional and can be changed while the node runs."""
 
     bootstrap_peers: Annotated[
         list[str],
-        Meta(max_length=MAX_BOOTSTRAP_PEERS, description="peers to dial at the start, for every topic"),
+        Meta(
+            max_length=MAX_BOOTSTRAP_PEERS,
+            description="Peers to connect to at the start, and to ask in every topic: endpoint ids, "
+            "`<id>@host:port` or tickets.",
+        ),
     ] = []
-    enable_dht: Annotated[bool, Meta(description="off: no DHT packet at all, rendezvous included")] = True
-    enable_dns: Annotated[bool, Meta(description="look endpoints up by DNS")] = True
-    enable_pkarr: Annotated[bool, Meta(description="find and be found at pkarr relays")] = True
+    enable_dht: Annotated[
+        bool,
+        Meta(
+            description="Use the Mainline DHT to find peers and members of topics. false: no DHT packet is "
+            "sent."
+        ),
+    ] = True
+    enable_dns: Annotated[bool, Meta(description="Search for peers by DNS.")] = True
+    enable_pkarr: Annotated[
+        bool,
+        Meta(description="Search for peers at pkarr relays, and publish the addresses of this node there."),
+    ] = True
     enable_local: Annotated[
         bool,
-        Meta(description="find peers and members of our topics on the local network, and be found there"),
+        Meta(
+            description="Find peers and members of topics on the local network, and let them find this node."
+        ),
     ] = True
     persist_peers: Annotated[
-        bool, Meta(description="remember up to 1024 peers for 30 days, and the topics that ask for it")
+        bool,
+        Meta(
+            description="Store in the profile up to 1024 peers for 30 days, the settings of `peer.set`, and "
+            "topics joined with `remember`."
+        ),
     ] = True
-    max_peers: Annotated[int, Meta(ge=1, le=200, description="connected peers at once")] = 50
+    max_peers: Annotated[int, Meta(ge=1, le=200, description="Maximum number of connected peers.")] = 50
     net: NetConfig = NetConfig()
     connect: ConnectConfig = ConnectConfig()
     dht: DhtConfig = DhtConfig()

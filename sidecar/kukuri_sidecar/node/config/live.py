@@ -1,4 +1,4 @@
-"""Another configuration for a node that runs: whatever can fail comes first, then every service is told."""
+"""Live configuration change: first everything that can fail, then an update of every service."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from kukuri_sidecar.node.config.lower_layers import (
     uses_dht,
 )
 from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.memory import DhtMemory
-from kukuri_sidecar.node.dht.service import Dht
-from kukuri_sidecar.node.discovery.service import Discovery
+from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers, dial
-from kukuri_sidecar.node.peers.service import Peers
-from kukuri_sidecar.node.place.home_relay import HomeRelay
-from kukuri_sidecar.node.place.lookout import Lookout
-from kukuri_sidecar.node.place.port_mapping import PortMapping
-from kukuri_sidecar.node.place.port_rotation import PortRotation
-from kukuri_sidecar.node.rendezvous.service import Rendezvous
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.reachability.home_relay import HomeRelay
+from kukuri_sidecar.node.reachability.network_changes import NetworkChangeHandler
+from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.reachability.port_rotation import PortRotation
+from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.storage.memory import Keeper
-from kukuri_sidecar.node.switch import Switch
-from kukuri_sidecar.node.topics.service import Topics
+from kukuri_sidecar.node.switchable_service import SwitchableService
+from kukuri_sidecar.node.topics.topics import Topics
 
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """What ``configure`` changed, as dotted fields, and whether the profile keeps it."""
+    """Dotted fields that ``configure`` changed, and whether the profile stores them."""
 
     changed: tuple[str, ...]
     is_persisted: bool
@@ -45,29 +45,29 @@ class Configured:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LiveConfig:
-    """Whom a change concerns. One ``configure`` at a time."""
+    """Applies configuration changes to all services. Only one ``configure`` may run at a time."""
 
     settings: Settings
     endpoint: QuicEndpoint
     relays: RelayPaths
     home: HomeRelay
     dht: Dht
-    dht_switch: Switch
+    dht_switch: SwitchableService
     rendezvous: Rendezvous
     discovery: Discovery
     refresh_sources: Callable[[], None]
-    peers: Peers
+    peers: PeerPool
     topics: Topics
-    lookout: Lookout
+    lookout: NetworkChangeHandler
     port_rotation: PortRotation
     mapping: PortMapping
     keeper: Keeper | None
     dht_memory: DhtMemory | None
 
     async def configure(self, patch: Layer, *, persist: bool, dry_run: bool) -> Configured:
-        """Change everything the patch says or, after an error, nothing.
+        """Apply the whole patch or, if an error occurs, nothing.
 
-        Raises InvalidConfig, also for an address that cannot be bound, EnvLocked and StorageError.
+        Raises InvalidConfig (also for an address that cannot be bound), EnvLocked and StorageError.
         """
         change = self.settings.propose(patch, persist=persist)
         if dry_run:
@@ -88,7 +88,7 @@ class LiveConfig:
         return Configured(change.changed, is_persisted)
 
     async def change_port(self) -> None:
-        """Take other ports where any will do; InvalidConfig, and no change, when none can be bound."""
+        """Switch to new ports where port 0 is configured. Raises InvalidConfig if none can be bound."""
         config = self.settings.config
         try:
             sockets = self.endpoint.bind(*binds(config), anew=True)
@@ -98,7 +98,7 @@ class LiveConfig:
             await self._apply(config, config, has_moved=True)
 
     def remember(self, config: Config) -> None:
-        """Save what the configuration lets us."""
+        """Enable or disable saving of peers and of the DHT table, as configured."""
         if self.keeper:
             self.keeper.is_on = config.persist_peers
         if self.dht_memory:
@@ -106,7 +106,7 @@ class LiveConfig:
             self.dht_memory.moved(config.dht.bootstrap_nodes)
 
     async def _apply(self, before: Config, config: Config, *, has_moved: bool) -> None:
-        """Tell every service; none of them can refuse."""
+        """Update every service; none of them can refuse."""
         self.endpoint.configure(quic_limits(config))
         self.peers.configure(config)
         self._configure_relays(before, config)

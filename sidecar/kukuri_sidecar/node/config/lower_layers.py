@@ -1,4 +1,4 @@
-"""What the layers below are told of a configuration."""
+"""Translates the configuration into the settings of lower layers."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from kukuri_sidecar.proto.dht.config import DhtConfig
 from kukuri_sidecar.proto.gossip.config import GossipConfig, MembershipConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 
-DHT_SHARE = 0.1  # ours: of a cap, for answers to strangers
-MIN_STREAMS = 128  # trust.md M2: that a peer may open towards us
+DHT_SHARE = 0.1  # share of the upload cap for answers to DHT queries of others
+MIN_STREAMS = 128  # streams a peer may always open towards us
 
 
 def quic_limits(config: Config) -> QuicLimits:
-    """Return the bounds and timers of connections."""
+    """Return the limits and timeouts of connections."""
     connect, limits = config.connect, config.limits
     return QuicLimits(
         max_connections=config.max_peers,
@@ -32,17 +32,17 @@ def quic_limits(config: Config) -> QuicLimits:
         dead_after_s=connect.dead_after_ms / 1000,
         keep_alive_s=connect.keepalive_interval_ms / 1000,
         max_stream_backlog_bytes=MAX_STREAM_BACKLOG_BYTES,
-        streams_uni=max(MIN_STREAMS, 2 * limits.topics),  # a topic ends its stream for another one
+        streams_uni=max(MIN_STREAMS, 2 * limits.topics),  # a topic may close its stream and open another one
     )
 
 
 def gossip_config(config: Config) -> GossipConfig:
-    """Return what the gossip core begins with."""
+    """Return the initial settings of the gossip core."""
     return GossipConfig(membership=MembershipConfig(active_view=config.gossip.active_view))
 
 
 def dht_config(config: Config) -> DhtConfig:
-    """Return how we take part in the DHT."""
+    """Return the settings of our DHT node."""
     ours = DhtConfig(mode=config.dht.mode, max_in_flight=config.limits.dht_queries)
     cap = config.bandwidth.up_bytes_per_s
     if not cap:
@@ -51,24 +51,24 @@ def dht_config(config: Config) -> DhtConfig:
 
 
 def uses_dht(config: Config) -> bool:
-    """Say whether we take part in the DHT: it would show our address to strangers."""
+    """Return whether to use the DHT: not in relay-only mode, as it would reveal our IP address."""
     return config.enable_dht and config.relay.mode != "only"
 
 
 def home_relays(config: Config) -> list[str]:
-    """Return the relays among which our home is chosen."""
+    """Return the candidates for our home relay."""
     return config.relay.urls if config.relay.mode != "disabled" else []
 
 
 def binds(config: Config) -> tuple[SocketAddr | None, SocketAddr | None]:
-    """Return where the IPv4 and the IPv6 socket are bound; nowhere when relays are the only way."""
+    """Return the bind addresses for IPv4 and IPv6; both are None in relay-only mode."""
     if config.relay.mode == "only":
         return None, None
     return bind_address(config.net.bind_v4, "net.bind_v4"), bind_address(config.net.bind_v6, "net.bind_v6")
 
 
 def cannot_bind(exc: OSError) -> InvalidConfig:
-    """Name the field whose address was refused."""
+    """Return an InvalidConfig that names the field whose address could not be bound."""
     address = str(exc.filename)
     field = "net.bind_v6" if address.startswith("[") else "net.bind_v4"
     return InvalidConfig(f"{field}: {address}: {exc.strerror}", field=field, index=None)

@@ -1,4 +1,4 @@
-"""What no type can say of a configuration: addresses, names and fields that must fit one another."""
+"""Checks that types cannot express: addresses, names, and fields that depend on each other."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from kukuri_sidecar.node.config.fields import LEAST_CAP_BYTES_PER_S, OFF, Config
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_relay_url
 from kukuri_sidecar.wire.ticket import parse_peer
 
-MAX_ORIGIN_CHARS = 180  # of a DNS name's 253, the rest is "_iroh" and a key
-_TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)  # it becomes part of an HTTP header
+MAX_ORIGIN_CHARS = 180  # a DNS name has up to 253; the rest is for "_iroh" and a key
+_TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)  # it is sent in an HTTP header
 
 
-def check_meaning(config: Config) -> None:
-    """Raise InvalidConfig, with ``field`` and ``index``, for a value that cannot be meant."""
+def validate_config(config: Config) -> None:
+    """Raise InvalidConfig, with ``field`` and ``index``, for an invalid value."""
     for index, text in enumerate(config.bootstrap_peers):
         try:
             parse_peer(text)
@@ -77,7 +77,7 @@ def check_meaning(config: Config) -> None:
 
 
 def is_origin(text: str) -> bool:
-    """Say whether endpoints can be named below the domain ``text``, with a final dot or not."""
+    """Return whether endpoint names fit below the domain ``text``, with or without a final dot."""
     text = text.removesuffix(".")
     try:
         HostPort.parse(f"{text}:53")
@@ -95,12 +95,12 @@ def _is_address(text: str) -> bool:
 
 
 def bind_address(text: str | None, field: str) -> SocketAddr | None:
-    """Parse a bind address of the configuration; None when the family is switched off."""
+    """Parse a configured bind address; None if the address family is switched off."""
     return None if text in (None, OFF) else parse_bind(text, field)
 
 
 def parse_bind(text: str, field: str) -> SocketAddr:
-    """Parse a bind address; port 0 lets the system choose."""
+    """Parse a bind address; port 0 lets the operating system choose."""
     zero = text.endswith(":0")
     try:
         address = SocketAddr.parse(text[:-1] + "1" if zero else text)

@@ -1,4 +1,4 @@
-"""The layers of a running node: what is in force, what a change would make of it (api.md sections 4.2, 6)."""
+"""Settings of a running node: all layers, the configuration in force, and proposed changes."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from kukuri_sidecar.node.config.layers import (
     Effective,
     Layer,
     changes_of,
+    decode,
     from_environment,
     from_file,
     resolve,
@@ -27,20 +28,20 @@ CONFIG_FILE = "config.json"
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A valid patch. ``changed`` names the dotted fields whose value in force becomes another."""
+    """A validated patch. ``changed`` lists the dotted fields whose effective value changes."""
 
     effective: Effective
     changed: tuple[str, ...]
     host: Layer
     user: Layer
-    patch: Mapping[str, object]  # dotted field -> value; None: take ours away
+    patch: Mapping[str, object]  # dotted field -> value; None: remove the application's value
 
 
 class Settings:
-    """All layers. Reading and writing the profile blocks on the disk: do it in a thread."""
+    """All configuration layers. Reading and writing the profile blocks on the disk: use a thread."""
 
     def __init__(self, *, bundle: bytes | None, host: Layer, profile: Profile | None) -> None:
-        """Read the profile's file and the environment too. Raises InvalidConfig and StorageError."""
+        """Also reads the profile's file and the environment. Raises InvalidConfig and StorageError."""
         self._profile = profile
         self.warnings: list[str] = []
         user = self._from_file(profile.read(CONFIG_FILE) if profile else None, CONFIG_FILE)
@@ -60,9 +61,9 @@ class Settings:
         return self.effective.config
 
     def propose(self, patch: Layer, *, persist: bool) -> Change:
-        """Say what ``patch`` would change. Raises InvalidConfig and EnvLocked; nothing changes in any case.
+        """Return what ``patch`` would change, without applying it. Raises InvalidConfig and EnvLocked.
 
-        ``persist`` takes the values into the user's layer too, where a later null finds them.
+        ``persist`` also puts the values into the user layer, from which a later null removes them.
         """
         changes = changes_of(patch)
         host = with_changes(self._layers["host"], changes)
@@ -75,15 +76,15 @@ class Settings:
         return Change(effective, tuple(changed), host, user, changes)
 
     def save(self, change: Change) -> bool:
-        """Write the patch into the profile's file, False without a profile; StorageError as of ``write``.
+        """Write the patch to the profile's file; return False without a profile. Raises StorageError.
 
-        Whatever else stands in the file stays, even what only newer versions know.
+        Everything else in the file is kept, including fields of newer versions.
         """
         if self._profile is None:
             return False
         data = self._profile.read(CONFIG_FILE)
         try:
-            before: Layer = {} if data is None else msgspec.json.decode(data, type=dict[str, object])
+            before: Layer = {} if data is None else decode(data)
         except (msgspec.MsgspecError, RecursionError):
             raise StorageError(f"{CONFIG_FILE} has become unreadable", operation="read") from None
         text = msgspec.json.format(msgspec.json.encode(with_changes(before, change.patch)), indent=2)
@@ -96,6 +97,6 @@ class Settings:
         return known
 
     def accept(self, change: Change) -> None:
-        """Put the change in force."""
+        """Apply a proposed change."""
         self._layers |= {"user": change.user, "host": change.host}
         self.effective = change.effective

@@ -1,1 +1,1 @@
-"""The Mainline DHT as a service of the node: look-ups by tasks, and what a restart should know again."""
+"""The Mainline DHT as a service of the node: lookups, and the state that is saved for the next start."""

@@ -1,4 +1,4 @@
-"""What look-ups have found and their reader has not taken yet: bounded, but every end arrives."""
+"""Bounded queue between DHT lookups and the reader of their findings."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ import anyio
 
 from kukuri_sidecar.proto.dht.events import ItemFound, LookupFinished, PeersFound, ValueFound
 
-MAX_FINDS_WAITING = 256  # of one reader; a slower one loses the oldest: later items are newer
+MAX_FINDS_WAITING = 256  # per reader; a slow one loses the oldest, because later items are newer
 
 Find: TypeAlias = ItemFound | ValueFound | PeersFound
 Finding: TypeAlias = Find | LookupFinished
 
 
 class Findings:
-    """An async iterator over the findings of ``lookups`` look-ups; it ends when all of them have ended.
+    """An async iterator over the findings of ``lookups`` lookups; it ends when all of them have ended.
 
-    Look-ups put in with ``add``, which never waits. Finds come out in order and before the ends.
+    Findings are returned in order and before the ends of lookups, which are never dropped.
     """
 
     def __init__(self, lookups: int) -> None:
@@ -28,7 +28,7 @@ class Findings:
         self._news = anyio.Event()
 
     def add(self, finding: Finding) -> None:
-        """Take one finding."""
+        """Add one finding without waiting."""
         if isinstance(finding, LookupFinished):
             self._ends.append(finding)
         else:

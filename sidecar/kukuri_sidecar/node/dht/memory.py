@@ -1,19 +1,20 @@
-"""What a profile remembers of the DHT: our ids there, and good nodes, so that a start needs no bootstrap.
+"""Saves our DHT node ids and good nodes in the profile, so that a restart needs no bootstrap.
 
-Nodes belong to the DHT of their bootstrap list: with another list nothing is taken, for a private DHT must
-not hear of the public one, nor the other way round.
+Nodes are stored with their bootstrap list and ignored when the list has changed: a private DHT must not learn
+nodes of the public one, or the reverse.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Literal, TypeAlias
+from typing import Literal, TypeAlias
 
 import anyio
-from msgspec import Meta, Struct
+from msgspec import Struct
 
-from kukuri_sidecar.errors import DecodeError, StorageError
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.memory import VERSION, Memory
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES, SavedNode
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -21,61 +22,60 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 DHT_FILE = "dht.json"
-SAVE_INTERVAL_S = 600.0  # a table changes all the time, and is good for hours
+SAVE_INTERVAL_S = 600.0  # a routing table changes all the time, but stays useful for hours
 
 Saved: TypeAlias = Mapping[bool, SavedNode]
-"""By address family: is it IPv6?"""
+"""The key says whether the address family is IPv6."""
 
 _log = logging.getLogger(__name__)
 
 
-class _Node(Struct, frozen=True):
+class _Node(Entry, frozen=True):
     id: str
     address: str
 
-    @property
-    def info(self) -> NodeInfo:
+    def key(self) -> NodeInfo:
         return NodeInfo(DhtNodeId.from_hex(self.id), SocketAddr.parse(self.address))
 
 
-class _Family(Struct, frozen=True):
+class _Family(Entry, frozen=True):
     own_id: str
     is_ipv6: bool
-    nodes: list[_Node]
+    nodes: Entries[_Node]
+
+    def key(self) -> bool:
+        DhtNodeId.from_hex(self.own_id)
+        return self.is_ipv6
 
 
 class _DhtFile(Struct):
     version: Literal[1]
     bootstrap: list[str]
-    families: Annotated[list[_Family], Meta(max_length=2)]
+    families: Entries[_Family]
 
 
 class DhtMemory:
-    """The file. ``nodes`` and ``save_nodes`` block on the disk: call them in a thread."""
+    """The file of saved nodes. ``nodes`` and ``save_nodes`` block on the disk: call them in a thread."""
 
-    is_on = True  # else nothing is saved
+    is_on = True  # False: nothing is saved
 
     def __init__(self, memory: Memory, bootstrap: Sequence[str]) -> None:
         self._memory = memory
         self.moved(bootstrap)
 
     def moved(self, bootstrap: Sequence[str]) -> None:
-        """We are in the DHT of this list from now on; what was saved of another one is replaced later."""
+        """Use another bootstrap list; nodes that were saved for the old one are replaced by the next save."""
         self._bootstrap = sorted(set(bootstrap))
 
     def nodes(self) -> dict[bool, SavedNode]:
-        """Return what to begin with; nothing, and a warning of ``memory``, when the file is damaged."""
+        """Return the saved nodes of the current DHT."""
         file = self._memory.load(DHT_FILE, _DhtFile)
         if file is None or file.bootstrap != self._bootstrap:
             return {}
-        try:
-            return {family.is_ipv6: _saved(family) for family in file.families}
-        except DecodeError:
-            self._memory.reject(DHT_FILE)
-            return {}
+        return {family.is_ipv6: _saved(family) for family in file.families}
 
     def save_nodes(self, saved: Saved) -> None:
-        """Replace the file, unless nobody is known: the old nodes are better then. Raises StorageError."""
+        """Replace the file, unless no node is known: the old ones are better then. Raises StorageError."""
         if not any(one.nodes for one in saved.values()):
             return
         families = [
@@ -87,16 +87,16 @@ class DhtMemory:
         self._memory.save(DHT_FILE, _DhtFile(VERSION, self._bootstrap, families))
 
     async def run(self, read: Callable[[], Saved]) -> None:
-        """Save what ``read`` says now and then, until cancelled."""
+        """Save what ``read`` returns at intervals, until cancelled."""
         while True:
             await anyio.sleep(SAVE_INTERVAL_S)
             await self.save(read)
 
     async def save(self, read: Callable[[], Saved]) -> None:
-        """Save it now. A disk that refuses is logged, never fatal."""
+        """Save now. An error of the disk is logged, not raised."""
         if not self.is_on:
             return
-        saved = read()  # on the loop: the thread sees what nobody changes
+        saved = read()  # on the event loop, because nothing changes it meanwhile
         try:
             await anyio.to_thread.run_sync(self.save_nodes, saved)
         except StorageError as exc:
@@ -104,7 +104,6 @@ class DhtMemory:
 
 
 def _saved(family: _Family) -> SavedNode:
-    nodes = tuple(node.info for node in family.nodes[:MAX_SAVED_NODES])
-    if any(node.addr.is_ipv6 is not family.is_ipv6 for node in nodes):
-        raise DecodeError("dht nodes", 0, "of the other address family")
-    return SavedNode(DhtNodeId.from_hex(family.own_id), nodes)
+    nodes = (node.key() for node in family.nodes[:MAX_SAVED_NODES])
+    ours = tuple(node for node in nodes if node.addr.is_ipv6 is family.is_ipv6)
+    return SavedNode(DhtNodeId.from_hex(family.own_id), ours)

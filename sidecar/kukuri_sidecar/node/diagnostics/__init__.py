@@ -1,5 +1,5 @@
-"""Why peers are not found or connections break: probes look, checks judge, causes come first.
+"""Diagnostics: finds out why peers are not found or connections break.
 
-Probes are bounded in time and packets and ask only whom the configuration names; checks are pure. api.md
-section 9.
+Probes collect facts; they are bounded in time and packets and contact only configured hosts. Checks judge the
+facts without I/O, causes before their consequences.
 """

@@ -1,4 +1,4 @@
-"""What to do, by ``advice_id``: ids never change their meaning, the text is for people."""
+"""Advice texts by ``advice_id``. The meaning of an id never changes; the text is for people."""
 
 from __future__ import annotations
 
@@ -50,6 +50,9 @@ ADVICE = {
     "peers on the local network.",
     "multicast_dead": "The local network does not carry multicast, so peers there find each other only in "
     "other ways. Some access points have a switch for it.",
+    "local_network_forbidden": "macOS keeps this app from the local network. Switch it on in System "
+    "Settings, Privacy & Security, Local Network. If the app is not in that list, its maker must declare "
+    "`NSLocalNetworkUsageDescription` in its Info.plist: only then does macOS ask.",
     "nat_symmetric": "The router gives every connection another port: others behind such routers cannot "
     "connect directly. Forward a UDP port and name it in `net.advertise`.",
     "ipv6_broken": "There is an IPv6 address, but nothing comes back over IPv6. IPv4 is used.",

@@ -1,4 +1,4 @@
-"""One examination of a node, from the first look at its services to the report."""
+"""One diagnostic run, from the first snapshot of the services to the report."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from random import SystemRandom
 
 from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.diagnostics.check_runner import diagnose
 from kukuri_sidecar.node.diagnostics.look import look
-from kukuri_sidecar.node.diagnostics.probes import Surroundings
+from kukuri_sidecar.node.diagnostics.probes import ProbeContext
 from kukuri_sidecar.node.diagnostics.report import write_report
-from kukuri_sidecar.node.diagnostics.service import diagnose
 from kukuri_sidecar.node.events import Checked, Emit
-from kukuri_sidecar.node.insight.service import Insight, Services
+from kukuri_sidecar.node.insight.insight import Insight, Services
 from kukuri_sidecar.wire.ids import EndpointId
 
 
@@ -26,8 +26,8 @@ async def examine(
     request_id: str | int | None,
     with_report: bool,
 ) -> tuple[list[Checked], str | None]:
-    """Return the results as of ``diagnose``, each an event as well, and the report if it is wanted."""
-    around = Surroundings(own_id, services, SystemRandom(), wall_ms)
+    """Run the checks as ``diagnose`` does, emit each result as an event, and write a report if requested."""
+    around = ProbeContext(own_id, services, SystemRandom(), wall_ms)
     results = await diagnose(
         around,
         lambda: look(around, insight),

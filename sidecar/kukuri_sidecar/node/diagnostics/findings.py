@@ -1,4 +1,4 @@
-"""What the probes found, as plain values: no I/O, and no address, id or path of anybody."""
+"""Findings of the probes as plain values, without addresses, ids or paths."""
 
 from __future__ import annotations
 
@@ -13,34 +13,34 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 
 class Reach(StrEnum):
-    """What became of a question, the best first."""
+    """Outcome of a query, from best to worst."""
 
     ANSWERED = "answered"
     ODD = "answered nonsense"
-    REFUSED = "refused"  # the machine is there, the program is not
+    REFUSED = "refused"  # the host is up, but nothing listens on the port
     SILENT = "silent"
-    FORBIDDEN = "forbidden"  # by our own system
+    FORBIDDEN = "forbidden"  # by our own operating system
     NO_ROUTE = "no route"
-    NO_NAME = "unknown name"  # it does not resolve
+    NO_NAME = "unknown name"  # DNS does not resolve it
 
 
 def best(reaches: list[Reach]) -> Reach:
-    """Return the best of several tries; without any the name did not resolve."""
+    """Return the best of several outcomes; an empty list means that the name did not resolve."""
     return min(reaches, key=list(Reach).index, default=Reach.NO_NAME)
 
 
 @dataclass(frozen=True, slots=True)
 class DhtHosts:
-    """The bootstrap hosts of the DHT, by address family; a host without an address in one is not in it."""
+    """Outcomes for the DHT's bootstrap hosts; a host counts in each family in which it has an address."""
 
     v4: tuple[Reach, ...]
     v6: tuple[Reach, ...]
-    each: tuple[Reach, ...]  # by host, over both families
+    each: tuple[Reach, ...]  # by host, the best of both families
 
 
 @dataclass(frozen=True, slots=True)
 class Resolver:
-    """The DNS servers; ``reason`` tells why there was no answer."""
+    """Outcome for the DNS servers; ``reason`` says why there was no answer."""
 
     reach: Reach
     has_record: bool = False
@@ -49,25 +49,25 @@ class Resolver:
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """One pkarr relay. ``ahead_s``: how much our clock is ahead of its own; None when it did not say."""
+    """One pkarr relay. ``ahead_s``: how far our clock is ahead of the relay's; None if it sent no date."""
 
     reach: Reach
     ahead_s: float | None = None
-    is_portal: bool = False  # somebody else answered in its place
-    certificate: str | None = None  # why it was not believed
+    is_portal: bool = False  # something else answered in its place, such as a captive portal
+    certificate: str | None = None  # why the certificate was rejected
 
 
 @dataclass(frozen=True, slots=True)
 class Carrier:
-    """One of our relays for datagrams; answered: it serves us."""
+    """One of our iroh relays; ``ANSWERED`` means that it serves us."""
 
     reach: Reach
-    is_refusal: bool = False  # it is there, and does not want us
+    is_refusal: bool = False  # it answers, but does not admit us
 
 
 @dataclass(frozen=True, slots=True)
 class BootstrapPeer:
-    """A peer that the host or the configuration names. ``error`` is a kind, None when it is connected."""
+    """A peer named by the application or the configuration. ``error`` is a kind; None if connected."""
 
     error: str | None
     has_other_alpn: bool = False
@@ -75,7 +75,7 @@ class BootstrapPeer:
 
 @dataclass(frozen=True, slots=True)
 class OwnRecord:
-    """Our record in the DHT. ``error`` is a kind, of a search that failed."""
+    """Our record in the DHT. ``error`` is the kind of a failed lookup."""
 
     is_published: bool
     is_found: bool = False
@@ -84,7 +84,7 @@ class OwnRecord:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """The profile's folder. ``error`` in the system's words, without a path."""
+    """The profile folder. ``error`` is the system's message, without a path."""
 
     error: str | None
     free_bytes: int
@@ -92,7 +92,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """What the node knows without asking anybody."""
+    """State of the node that is known without sending anything."""
 
     config: Config
     components: Components
@@ -101,19 +101,20 @@ class Snapshot:
     inbound: int
     dht_requests_served: int
     dht_good_nodes: int
-    public: Mapping[bool, int | None]  # is_v6 -> the port that DHT nodes see us at; None: each another one
-    has_public_address: bool  # of our own interfaces
+    public: Mapping[bool, int | None]  # is_v6 -> the port that DHT nodes see us at; None: it varies
+    has_public_address: bool  # on one of our own interfaces
     interfaces: int
     bound: tuple[SocketAddr, ...]
     limits: Mapping[str, tuple[int, int]]
     silence_s: float | None = None  # since the last message
     is_multicast_port_taken: bool = False
-    is_port_mapped: bool = False  # our router lets others in
+    is_local_network_forbidden: bool = False  # macOS denies this app access to it
+    is_port_mapped: bool = False  # the router forwards a port to us
 
 
 @dataclass(slots=True)
 class Found:
-    """Everything so far; a probe that did not run or was too slow has left nothing."""
+    """All findings so far; those of probes that did not run or have not finished are None."""
 
     now: Snapshot
     dht_hosts: DhtHosts | None = None
@@ -123,4 +124,4 @@ class Found:
     peers: tuple[BootstrapPeer, ...] | None = None
     own_record: OwnRecord | None = None
     disk: Disk | None = None
-    alive: Reach | None = None  # whether peers answer right now that are connected without a relay
+    alive: Reach | None = None  # whether peers with a direct connection answer at present

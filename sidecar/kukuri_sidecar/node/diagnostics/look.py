@@ -1,4 +1,4 @@
-"""What the node knows without asking anybody."""
+"""Snapshot of the node's state, taken without sending anything."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, cast
 
 from kukuri_sidecar.net.interfaces import local_addresses
 from kukuri_sidecar.node.diagnostics.findings import Snapshot
-from kukuri_sidecar.node.diagnostics.probes import Surroundings
-from kukuri_sidecar.node.insight.service import Insight
+from kukuri_sidecar.node.diagnostics.probes import ProbeContext
+from kukuri_sidecar.node.insight.insight import Insight
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.discovery.local import LocalNetwork
 
 
-def look(node: Surroundings, insight: Insight) -> Snapshot:
-    """Return the present state of everything that checks go by."""
+def look(node: ProbeContext, insight: Insight) -> Snapshot:
+    """Return the current state of everything that the checks use."""
     services, health, addresses = node.services, insight.health(), local_addresses()
     dht = services.dht.figures()
     local = cast("LocalNetwork | None", services.discovery.provider("local"))
@@ -36,4 +36,5 @@ def look(node: Surroundings, insight: Insight) -> Snapshot:
         silence_s=None if last_ms is None else max(0.0, (node.wall_ms() - last_ms) / 1000),
         is_port_mapped=services.mapping.external is not None,
         is_multicast_port_taken=local is not None and local.is_port_taken,
+        is_local_network_forbidden=local is not None and local.is_forbidden,
     )

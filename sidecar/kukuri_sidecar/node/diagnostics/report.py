@@ -1,4 +1,4 @@
-"""The text that people paste into an issue: no key, secret, payload, address, topic or path is in it."""
+"""The diagnostic report for issues. It contains no key, secret, payload, address, topic or path."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ import msgspec
 from kukuri_sidecar import __version__
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.events import Checked
-from kukuri_sidecar.node.insight.service import Insight
+from kukuri_sidecar.node.insight.insight import Insight
 
-PRIVATE = ("topic.same_id",)  # whoever knows the id of a topic can join it
+PRIVATE = ("topic.same_id",)  # anyone who knows a topic's id can join it
 
 
 def write_report(results: Sequence[Checked], insight: Insight, settings: Settings) -> str:
-    """Return what the checks say, the health and the figures; of the configuration only what is set."""
+    """Return check results, health and metrics as text, and the names of the configured fields."""
     health, figures = insight.health(), insight.figures()
     components = msgspec.to_builtins(health.components)
     dials, dht = figures.connections, figures.dht

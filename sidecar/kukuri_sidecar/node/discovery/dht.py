@@ -1,4 +1,4 @@
-"""Endpoint records on the Mainline DHT, as iroh keeps them: pkarr packets as mutable items (BEP 44), no salt.
+"""Endpoint records on the Mainline DHT in iroh's format: pkarr packets as mutable items (BEP 44), no salt.
 
 Source: iroh-mainline-address-lookup 0.6.1 src/lib.rs.
 """
@@ -12,7 +12,7 @@ import anyio
 
 from kukuri_sidecar.errors import DecodeError, LimitReached, Offline, Refused
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.provider import MAX_RELAYS, Disclosure, Discovered, worth_a_dial
 from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS
@@ -34,12 +34,12 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MutableItem
 from kukuri_sidecar.wire.pkarr import SignedPacket, packet_from_item
 
-BOOTSTRAP_PATIENCE_S = 3.0  # ours: right after the start nobody is known yet; so long is not a failure
+BOOTSTRAP_PATIENCE_S = 3.0  # right after the start the routing table is empty: retry this long before failing
 BOOTSTRAP_PAUSE_S = 0.25
 
 
 class DhtRecords:
-    """Finds records of others and keeps ours; the same bytes again as long as they say the same."""
+    """Endpoint record source and sink on the DHT. An unchanged record is stored again byte for byte."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class DhtRecords:
         return "dht"
 
     def disclosure(self) -> Disclosure:
-        """Our own address and what we look up, the DHT service tells."""
+        """Describe the record only: the DHT service reports our IP address and our lookups."""
         return Disclosure(
             observable=None,
             visible_to="anyone who knows the endpoint id, and the storing DHT nodes",
@@ -75,9 +75,9 @@ class DhtRecords:
         )
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the newest record each time a newer one turns up, until the closest nodes have answered.
+        """Yield a record each time a newer one is found, until the closest nodes have answered.
 
-        Raises Offline when no node answers, LimitReached when too many look-ups run.
+        Raises Offline when no node answers, LimitReached when too many lookups are running.
         """
         patient_until = anyio.current_time() + BOOTSTRAP_PATIENCE_S
         while True:
@@ -95,10 +95,11 @@ class DhtRecords:
             return
 
     async def publish(self, data: EndpointData) -> int:
-        """Store the record at the closest nodes; return at how many.
+        """Store the record at the closest nodes and return how many hold it.
 
-        When somebody (our key on another machine, or we with another clock) left a newer one there, ours is
-        signed anew above it, once. Raises Offline, LimitReached, and Refused when too few nodes took it.
+        If they hold a newer record (signed with our key on another machine, or with another clock), ours is
+        signed again with a higher sequence number and stored once more. Raises Offline, LimitReached, and
+        Refused when too few nodes stored it.
         """
         stored, is_stored = await self._put(data)
         if not is_stored and self._record is None:
@@ -121,7 +122,7 @@ class DhtRecords:
         writes = [report.write for report in reports if report.write]
         is_stored = any(write.outcome is WriteOutcome.STORED for write in writes)
         if not is_stored and any(write.conflicts or write.not_most_recent for write in writes):
-            self._record = None  # whatever is there, it is not ours: sign above it
+            self._record = None  # the nodes hold another record: sign ours with a higher sequence number
         return sum(write.stored for write in writes), is_stored
 
     def _packet(self, data: EndpointData) -> SignedPacket:
@@ -134,7 +135,7 @@ class DhtRecords:
         return self._record[1]
 
     def _read(self, item: MutableItem) -> Discovered | None:
-        """Return what a genuine item says; None when it is no record, or not a fresh one."""
+        """Decode a signed item; None if it is no endpoint record or an outdated one."""
         try:
             data = parse_packet(packet_from_item(item))
         except DecodeError:

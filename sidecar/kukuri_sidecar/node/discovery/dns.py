@@ -1,7 +1,7 @@
-"""Endpoint records by DNS, as iroh looks for them: TXT of ``_iroh.<z-base-32 key>.<origin>``.
+"""Endpoint records by DNS in iroh's format: TXT records of ``_iroh.<z-base-32 key>.<origin>``.
 
-Nobody signs or dates what a resolver says: it can waste a dial. We are found this way when a pkarr relay that
-gives out its records by DNS has ours. Source: iroh 1.4.1 src/address_lookup/dns.rs.
+DNS answers are neither signed nor dated, so a forged one can waste a dial. Others find us this way if a pkarr
+relay that also serves its records by DNS holds ours. Source: iroh 1.4.1 src/address_lookup/dns.rs.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_records, record_name
 from kukuri_sidecar.wire.ids import EndpointId
 
-LOOKUPS_PER_S = 5.0  # trust.md 2.5
+LOOKUPS_PER_S = 5.0  # rate limit of our own queries
 LOOKUPS_BURST = 20.0
 
 
 class DnsRecords:
-    """Asks ``servers``, or the system's when there are none, below every origin at once."""
+    """DNS source: queries ``servers``, or the system's if empty, for every origin in parallel."""
 
     def __init__(
         self,
@@ -58,13 +58,13 @@ class DnsRecords:
         return "dns"
 
     def disclosure(self) -> Disclosure:
-        """The name that is asked for holds the endpoint id."""
+        """The queried name contains the endpoint id."""
         asked = ", ".join(map(str, self._servers)) or "the system's DNS servers"
         origins = ", ".join(self._origins)
         return Disclosure(f"{asked} see our IP address, and with {origins} the endpoint ids that we look up")
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield what each origin says. Raises DnsFailure when none could be asked, and RateLimited."""
+        """Yield the answer for each origin. Raises RateLimited, and DnsFailure when every query failed."""
         now = anyio.current_time()
         if not self._pace.take(now):
             wait_ms = round(1000 * self._pace.wait_s(now))

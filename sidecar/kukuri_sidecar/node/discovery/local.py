@@ -1,4 +1,4 @@
-"""Endpoints on this network, as iroh's mDNS address lookup finds them, and our own record among them."""
+"""Local network discovery, compatible with iroh's mDNS address lookup; announces our own record too."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.interfaces import Link, links
 from kukuri_sidecar.net.multicast import Multicast
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Disclosure, Discovered
 from kukuri_sidecar.node.events import Emit, EndpointFound
 from kukuri_sidecar.node.insight.health import LocalFacts
-from kukuri_sidecar.node.rendezvous.nearby import Nearby
+from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.local.responder import (
     Datagram,
@@ -36,22 +36,22 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.local_record import TTL_S, LocalRecord, is_question
 
-PATIENCE_S = 3.0  # ours: four questions; who is here answers the first within 0.3 s
-SETTLE_S = 0.05  # a host joins its topics in a row: one record names them all
+PATIENCE_S = 3.0  # time for four queries; an endpoint that is present answers the first within 0.3 s
+SETTLE_S = 0.05  # applications join topics in bursts: one record then names them all
 
 
 class LocalNetwork:
-    """Source and sink ``local``. Speaks on the links where we can be reached, or on those that were named."""
+    """Source and sink ``local``. Uses the links that have our addresses, or only the given ``interfaces``."""
 
     def __init__(
         self,
         own_id: EndpointId,
         own_addresses: Callable[[], tuple[SocketAddr, ...]],
-        nearby: Nearby,
+        nearby: LocalNetworkRendezvous,
         tally: Tally,
         interfaces: tuple[str, ...],
         *,
-        agenda: Agenda,
+        timer_queue: TimerQueue,
         emit: Emit,
         rng: Rng,
     ) -> None:
@@ -60,12 +60,12 @@ class LocalNetwork:
         self._nearby = nearby
         self._interfaces = interfaces
         self._tally = tally
-        self._agenda = agenda
+        self._timer_queue = timer_queue
         self._emit = emit
         self._core = LocalCore(own_id, rng)
         self._multicast = Multicast(self._received)
         self._data = EndpointData()
-        self._reached = 0  # links that the last datagram left on
+        self._reached = 0  # number of links the last datagram was sent on
         self._is_running = anyio.Event()
         self._news = anyio.Event()
 
@@ -75,7 +75,7 @@ class LocalNetwork:
         return "local"
 
     def disclosure(self) -> Disclosure:
-        """A question tells nobody whom it names who does not know them; the record names us to everybody."""
+        """A query names an endpoint only to those that know its id; our record is readable by everyone."""
         return Disclosure(
             observable="everybody on the local network sees that an iroh node is here, and who knows an"
             " endpoint id, whether we look for it",
@@ -85,7 +85,7 @@ class LocalNetwork:
         )
 
     async def run(self) -> None:
-        """Listen, ask and answer until cancelled; then say goodbye."""
+        """Listen, query and answer until cancelled, then withdraw our record."""
         try:
             async with anyio.create_task_group() as tasks:
                 await tasks.start(self._multicast.run)
@@ -97,15 +97,15 @@ class LocalNetwork:
                 await anyio.sleep_forever()
         finally:
             self._is_running = anyio.Event()
-            if self._nearby.announcer is self:  # else a successor speaks for us
+            if self._nearby.announcer is self:  # otherwise a successor already announces our record
                 self._nearby.announcer = None
                 self._feed(Say(None))
-            self._agenda.cancel(self)
-            self._agenda.cancel(("tags", self))
+            self._timer_queue.cancel(self)
+            self._timer_queue.cancel(("tags", self))
             self._multicast.close()
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield what the endpoint said, and what else it says in the next seconds."""
+        """Yield the endpoint's record, then each update within ``PATIENCE_S``."""
         until = anyio.current_time() + PATIENCE_S
         self._feed(Look(endpoint_id))
         last: LocalRecord | None = None
@@ -120,9 +120,9 @@ class LocalNetwork:
                 return
 
     async def publish(self, data: EndpointData) -> int:
-        """Tell everybody here; return on how many links. Asked for it, we repeat it by ourselves.
+        """Announce our record and return the number of links. Later queries are answered automatically.
 
-        Raises Offline when the network takes no multicast, NoAddresses for a record without addresses.
+        Raises Offline when no link accepts multicast, NoAddresses for a record without addresses.
         """
         await self._is_running.wait()
         self._multicast.follow(self._wanted_links())
@@ -135,38 +135,43 @@ class LocalNetwork:
         return self._reached
 
     def facts(self) -> LocalFacts:
-        """Say whether the network takes and brings multicast; we hear our own words too."""
+        """Report whether multicast can be sent and received; our own datagrams are received too."""
         error = Offline.kind if self._multicast.last_error else None
         return LocalFacts(len(self._multicast.links), self._core.counters.received, error)
 
     @property
     def is_port_taken(self) -> bool:
-        """Say whether another program keeps the multicast port for itself."""
+        """Return whether another program holds the multicast port exclusively."""
         error = self._multicast.last_error
         return error is not None and error.errno == errno.EADDRINUSE
 
+    @property
+    def is_forbidden(self) -> bool:
+        """Return whether the operating system denies this app access to the local network."""
+        return self._multicast.is_forbidden
+
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of the bounds: name -> (used, limit)."""
         return self._core.cache.fill() | self._multicast.fill()
 
-    # --- what Nearby says ------------------------------------------------------------------------------
+    # --- notifications ---------------------------------------------------------------------------------
 
     def topics_changed(self) -> None:
-        """Our record names other topics now."""
-        self._agenda.set(("tags", self), anyio.current_time() + SETTLE_S, lambda _: self._say())
+        """Announce a new record soon, because our topics have changed."""
+        self._timer_queue.set(("tags", self), anyio.current_time() + SETTLE_S, lambda _: self._say())
 
     def introduce(self) -> None:
-        """Somebody new shares a topic with us."""
+        """Announce our record at once, because a new endpoint shares a topic with us."""
         self._feed(Introduce())
 
     def network_changed(self) -> None:
-        """Be where we are now, and look who is there."""
+        """Switch to the current links, announce our record there and query for endpoints."""
         self._multicast.follow(self._wanted_links())
-        if set(self._data.addresses) <= set(self._own_addresses()):  # else ``publish`` comes with others
+        if set(self._data.addresses) <= set(self._own_addresses()):  # otherwise ``publish`` follows soon
             self._say()
         self._feed(Look())
 
-    # --- the core --------------------------------------------------------------------------------------
+    # --- protocol core ---------------------------------------------------------------------------------
 
     def _say(self) -> None:
         record = None
@@ -183,11 +188,11 @@ class LocalNetwork:
         now = anyio.current_time()
         self._perform(self._core.handle(event, now))
         if self._is_running.is_set():
-            self._agenda.set(self, self._core.deadline(), self._on_time)
+            self._timer_queue.set(self, self._core.deadline(), self._on_time)
 
     def _on_time(self, now: float) -> None:
         self._perform(self._core.on_deadline(now))
-        self._agenda.set(self, self._core.deadline(), self._on_time)
+        self._timer_queue.set(self, self._core.deadline(), self._on_time)
 
     def _perform(self, effects: Sequence[LocalEffect]) -> None:
         for effect in effects:
@@ -218,7 +223,7 @@ class LocalNetwork:
         self._nearby.found(discovered, record.topic_tags)
 
     def _discovered(self, record: LocalRecord) -> Discovered:
-        """Keep the addresses on our own links: nobody here can send us elsewhere (trust.md E3, P4)."""
+        """Keep only addresses on our own links: a local record must not direct our dials elsewhere."""
         here = self._multicast.links
         near = [one for one in record.addresses if one.port and any(link.reaches(one.host) for link in here)]
         return Discovered(record.endpoint_id, tuple(near[:MAX_ADDRESSES]), record.relay_urls, self.name)

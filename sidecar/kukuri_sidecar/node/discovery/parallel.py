@@ -1,4 +1,4 @@
-"""One question to several servers at once."""
+"""Parallel queries to several servers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 async def as_answered(questions: Sequence[Callable[[], Awaitable[T]]]) -> AsyncGenerator[T | SidecarError]:
-    """Ask all and yield what each returns, or how it failed, as they come. ``aclose`` ends the rest."""
+    """Run all questions in parallel; yield results and errors as they arrive. ``aclose`` stops the rest."""
     send, receive = anyio.create_memory_object_stream[T | SidecarError](len(questions))
 
     async def ask(question: Callable[[], Awaitable[T]]) -> None:
@@ -30,5 +30,5 @@ async def as_answered(questions: Sequence[Callable[[], Awaitable[T]]]) -> AsyncG
             try:
                 for _ in questions:
                     yield await receive.receive()
-            except GeneratorExit:  # the group would wrap it, and ``aclose`` not know it again
+            except GeneratorExit:  # the task group would wrap it in a group that ``aclose`` does not accept
                 tasks.cancel_scope.cancel()

@@ -1,6 +1,6 @@
-"""Endpoint records at pkarr relays, by HTTP(S): where UDP is blocked, this still works.
+"""Endpoint records at pkarr relays by HTTP(S), which works even where UDP is blocked.
 
-Sources: iroh 1.4.1 src/address_lookup/pkarr.rs; pkarr design/relays.md.
+Sources: iroh 1.4.1 src/address_lookup/pkarr.rs; the relay specification of the pkarr project.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
-REQUESTS_PER_S = 2.0  # trust.md 2.5, and what pkarr-relay allows by default
+REQUESTS_PER_S = 2.0  # the default rate limit of pkarr-relay
 REQUESTS_BURST = 10.0
-KEPT_S = 7 * 86_400.0  # iroh-dns-server forgets a record then
-PAUSE_S = 4.0  # iroh-dns-server's public limit gives one write back in so long
-MAX_PAUSE_S = 3_600.0  # ours: a relay that wants us to wait longer is asked once an hour
+KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a record after this time
+PAUSE_S = 4.0  # the public rate limit of iroh-dns-server allows one more write after this time
+MAX_PAUSE_S = 3_600.0  # a relay that demands a longer pause is still asked once an hour
 
 
 class PkarrRecords:
-    """Asks and writes to all relays at once; what one of them does is nothing to the others."""
+    """Source and sink ``pkarr``: uses all relays in parallel, each independent of the others' failures."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class PkarrRecords:
         return "pkarr"
 
     def disclosure(self) -> Disclosure:
-        """A relay gives our record to everybody, and some tell the DHT and DNS too."""
+        """A relay gives our record to anyone, and some relays copy it to the DHT and DNS."""
         relays = ", ".join(self._urls)
         return Disclosure(
             observable=f"{relays}: sees our IP address and the endpoint ids that we look up",
@@ -78,7 +78,7 @@ class PkarrRecords:
         )
 
     async def run(self) -> None:
-        """Hold the connections; cancelling closes them."""
+        """Wait until cancelled, then close the HTTP connections."""
         try:
             await anyio.sleep_forever()
         finally:
@@ -87,7 +87,7 @@ class PkarrRecords:
                     await relay.close()
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the first record that a relay has, then newer ones. Raises when no relay could be asked."""
+        """Yield the first record that a relay returns, then only newer ones. Raises when all relays fail."""
         questions = [partial(relay.get, endpoint_id) for relay in self._relays]
         failures: list[SidecarError] = []
         newest_us = -1
@@ -102,11 +102,11 @@ class PkarrRecords:
             raise failures[0]
 
     async def publish(self, data: EndpointData) -> int:
-        """Sign the record anew and give it to every relay; return how many took it.
+        """Sign the record again and send it to every relay; return how many stored it.
 
-        Signed anew, because relays forget packets that are old. Raises when no relay took it.
+        A new signature is needed because relays delete old packets. Raises when no relay stored it.
         """
-        if data != self._said:  # perhaps we are in another network, where old connections lead nowhere
+        if data != self._said:  # we may be in another network, where the old connections are dead
             self._said = data
             for relay in self._relays:
                 await relay.close()
@@ -119,7 +119,7 @@ class PkarrRecords:
         return len(self._relays) - len(failures)
 
     def _read(self, packet: SignedPacket) -> Discovered | None:
-        """Return what a packet says; None when it is no record, or somebody's replay."""
+        """Decode a packet; None if it is no endpoint record or a replay."""
         try:
             data = parse_packet(packet)
         except DecodeError:
@@ -136,7 +136,7 @@ class PkarrRecords:
 
 
 class _Relay:
-    """One relay: what it was asked, and how long it wants to be left alone."""
+    """One relay, with our rate limit and the pauses that it demanded."""
 
     def __init__(self, url: str, proxy_url: str | None, timeout_s: float, tally: Tally) -> None:
         self._url = url
@@ -144,13 +144,13 @@ class _Relay:
         self._client = HttpClient(url, proxy_url)
         self._timeout_s = timeout_s
         self._pace = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
-        self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)  # n0's relay limits only what is written
+        self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)  # iroh's public relay limits only writes
 
     async def close(self) -> None:
         await self._client.close()
 
     async def get(self, endpoint_id: EndpointId) -> SignedPacket | None:
-        """Return what the relay has; RelayUnavailable for an answer that is no packet of this endpoint."""
+        """Return the relay's record, or None. Raises RelayUnavailable for an invalid answer."""
         answer = await self._request("GET", endpoint_id)
         if answer.status == HTTPStatus.NOT_FOUND:
             return None
@@ -162,7 +162,7 @@ class _Relay:
             raise self._unavailable(exc.reason) from None
 
     async def put(self, packet: SignedPacket) -> None:
-        """Store ``packet``; RelayUnavailable when the relay does not want it."""
+        """Store ``packet``. Raises RelayUnavailable when the relay rejects it."""
         answer = await self._request("PUT", packet.public_key, packet.to_relay_payload())
         if not HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
             raise self._unavailable(f"status {answer.status}")
@@ -183,7 +183,7 @@ class _Relay:
         return answer
 
     async def _exchange(self, method: str, key: EndpointId, body: bytes) -> HttpAnswer:
-        """Raise RelayUnavailable when there is no answer or only that it cannot, RateLimited as it says."""
+        """Raise RelayUnavailable without an answer or on a 5xx status, RateLimited on status 429."""
         try:
             with anyio.fail_after(self._timeout_s):
                 answer = await self._client.request(method, encode_zbase32(key), body)
@@ -205,7 +205,7 @@ class _Relay:
 
 
 def _seconds(retry_after: str) -> float:
-    """Return how long to wait; what is no number of seconds (a date, nothing) means ``PAUSE_S``."""
+    """Parse a Retry-After header in seconds; anything else (a date, nothing) gives ``PAUSE_S``."""
     if retry_after.isascii() and retry_after.isdigit() and len(retry_after) < 10:
         return min(max(float(retry_after), 1.0), MAX_PAUSE_S)
     return PAUSE_S

@@ -1,4 +1,4 @@
-"""What a way to find endpoints is, and how much of what it finds is kept."""
+"""Interfaces of discovery sources and sinks, and the filters for addresses that they report."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_ADDRESSES = 8  # trust.md E3: of one endpoint and source; one lying record must not fill a dial
-MAX_RELAYS = 2  # the same
+MAX_ADDRESSES = 8  # per endpoint and source: one forged record must not fill a dial
+MAX_RELAYS = 2  # per endpoint and source, for the same reason
 
 Policy = Literal["auto", "none", "relay", "direct", "all"]
 
-_SHARED = ipaddress.IPv4Network("100.64.0.0/10")  # RFC 6598; overlay networks use all of it as one
+_SHARED = ipaddress.IPv4Network("100.64.0.0/10")  # RFC 6598; overlay networks use all of it as one network
 
 
 @dataclass(frozen=True, slots=True)
 class Discovered:
-    """What one source says of one endpoint."""
+    """What one source reports about one endpoint."""
 
     endpoint_id: EndpointId
     addresses: tuple[SocketAddr, ...]
@@ -30,87 +30,87 @@ class Discovered:
     provenance: str
     """Name of the provider."""
     updated_at_us: int | None = None
-    """When the endpoint says it wrote this, Unix microseconds."""
+    """When the endpoint signed this, by its own clock (Unix microseconds)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disclosure:
-    """Who learns what of us through a provider; for ``privacy.describe``, in words for a person."""
+    """What a provider reveals about us and to whom; text for users, shown by ``privacy.describe``."""
 
     observable: str | None
-    """Who sees what when we look for somebody."""
+    """Who learns what when we look up an endpoint."""
     visible_to: str = "anyone"
-    """Who can read the record that we keep there."""
+    """Who can read the record that we publish there."""
     kept_s: float | None = None
-    """How long after we last sent it; None: as long as others like."""
+    """How long the record is kept after its last publication; None: unknown."""
     said: EndpointData | None = None
-    """What the record says, read from the very bytes; None: all that it was given."""
+    """Content of the record, parsed from the signed bytes; None: exactly the data passed to ``publish``."""
 
 
 class DiscoveryProvider(Protocol):
-    """One way to find endpoints. Providers are raced; each may fail without hurting the others.
+    """One discovery source. Sources are raced; a failing one does not affect the others.
 
-    The constructor opens nothing: what needs sockets or tasks is a ``Living`` too, what keeps our record a
-    ``Sink``.
+    The constructor opens nothing. One that needs sockets or tasks also implements ``RunnableProvider``;
+    one that can store our record also implements ``Sink``.
     """
 
     @property
     def name(self) -> str:
-        """The source and sink in the host's eyes: ``dht``."""
+        """Name of the source and sink in the API, such as ``dht``."""
 
     def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield addresses as they are found, each find replacing the one before.
+        """Yield addresses as they are found; each result replaces the previous one.
 
-        Raises SidecarError when nobody could be asked; nothing found is an end without finds. Closing the
-        iterator stops the work.
+        Raises SidecarError when no server could be asked; ends without a result when nothing was found.
+        Closing the iterator stops the lookup.
         """
 
 
 @runtime_checkable
 class Sink(Protocol):
-    """Where our own record can be kept."""
+    """A place where our own record can be stored."""
 
     @property
     def name(self) -> str:
-        """The sink in the host's eyes."""
+        """Name of the sink in the API."""
 
     async def publish(self, data: EndpointData) -> int:
-        """Store what we say of ourselves, once; return at how many places. Raises SidecarError.
+        """Store our record once; return the number of places that hold it. Raises SidecarError.
 
-        Empty data takes back what was said before; nobody asks for it otherwise. When to publish again is
-        ``publisher.Publisher``'s business.
+        Empty data withdraws the earlier record and is passed only if there may be one.
+        ``publisher.Publisher`` decides when to publish again.
         """
 
 
 @runtime_checkable
 class Disclosing(Protocol):
-    """A provider that can say what it discloses; of any other the worst is assumed."""
+    """A provider that states what it discloses; for any other the worst case is assumed."""
 
     def disclosure(self) -> Disclosure:
-        """Say what holds now."""
+        """Return what the provider discloses at present."""
 
 
 @runtime_checkable
-class Living(Protocol):
-    """A provider with sockets or tasks of its own."""
+class RunnableProvider(Protocol):
+    """A provider with its own sockets or tasks."""
 
     async def run(self) -> None:
-        """Live until cancelled; begun anew after a pause when it fails.
+        """Run until cancelled; restarted after a pause when it fails.
 
-        ``resolve`` and ``publish`` may be called before it has begun. While settings change, the successor
-        may begin before this one has ended.
+        ``resolve`` and ``publish`` may be called before this starts. When settings change, the successor may
+        start before this provider has stopped.
         """
 
 
 def disclosure_of(provider: DiscoveryProvider | Sink) -> Disclosure:
-    """Return what the provider says, or the worst."""
+    """Return the provider's own disclosure, or the worst case."""
     if isinstance(provider, Disclosing):
         return provider.disclosure()
     return Disclosure(f"whoever answers by {provider.name} sees our IP address and whom we look for")
 
 
 def select(policy: Policy, addresses: Iterable[SocketAddr], relay_urls: Iterable[str] = ()) -> EndpointData:
-    """Return what a record may say of us; ``auto`` names relays while one is in use, else addresses."""
+    """Return what a record may contain; ``auto`` names only relays while one is in use, else addresses."""
     relays, direct = tuple(relay_urls), tuple(addresses)
     match policy:
         case "none":
@@ -126,17 +126,17 @@ def select(policy: Policy, addresses: Iterable[SocketAddr], relay_urls: Iterable
 
 
 def policy_of(data: EndpointData) -> Policy:
-    """Return the plainest policy that lets out what ``data`` says."""
+    """Return the narrowest policy that permits all of ``data``."""
     if data.addresses:
         return "all" if data.relay_urls else "direct"
     return "relay" if data.relay_urls else "none"
 
 
 def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> tuple[SocketAddr, ...]:
-    """Return up to ``MAX_ADDRESSES`` of a public record's addresses that can mean somebody to us.
+    """Return up to ``MAX_ADDRESSES`` addresses of a public record that are worth dialling.
 
-    Addresses that are not global mean whoever has them in our own network: they are left out unless we have
-    one of the same network, an IPv4 /16 or IPv6 /64 as long as nobody tells us the real mask (trust.md E3).
+    A private address would lead to an unrelated host in our own network. It is kept only if we have an
+    address in the same network: IPv4 /16 or IPv6 /64, because the real netmask is unknown here.
     """
     ours = {_network(address.host) for address in own}
     kept = (
@@ -147,8 +147,8 @@ def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> 
     return tuple(address for address, _ in zip(kept, range(MAX_ADDRESSES), strict=False))
 
 
-def worth_a_visit(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple[str, ...]:
-    """Return the relays of a stranger's word that may be visited: none inside a network that is not ours."""
+def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple[str, ...]:
+    """Return the relays named by an unknown peer that we may contact: none in a private network of others."""
     ours = {_network(address.host) for address in own}
 
     def is_good(url: str) -> bool:
@@ -159,7 +159,7 @@ def worth_a_visit(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple
         try:
             return _is_public(host) or _network(host) in ours
         except ValueError:
-            return host != "localhost"  # a name
+            return host != "localhost"  # a host name, not an IP address
 
     return tuple(filter(is_good, relay_urls))
 

@@ -1,4 +1,4 @@
-"""Keeps our record alive in one sink: on change, on schedule, and again soon when it failed."""
+"""Publisher: keeps our record current in one sink, on change, on schedule and with retries."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 
-DEBOUNCE_MIN_S = 0.5  # requirements.md 3.4: addresses change in bursts ...
+DEBOUNCE_MIN_S = 0.5  # addresses change in bursts: publish once, this long after the first change
 DEBOUNCE_MAX_S = 1.0
-JITTER = 0.1  # requirements.md 3.4: so that nodes that started together part
-RETRY_MIN_S = 1.0  # at the start the DHT is not there yet
+JITTER = 0.1  # spreads the publications of nodes that started together
+RETRY_MIN_S = 1.0  # right after the start the DHT cannot be reached yet
 RETRY_MAX_S = 600.0
-PUBLISH_TIMEOUT_S = 60.0  # ours: a put on the public DHT takes 2 to 10 s
+PUBLISH_TIMEOUT_S = 60.0  # a put on the public DHT takes 2 to 10 s
 
-NOTHING_SENT = (Offline.kind, LimitReached.kind)  # failures by which nobody has learnt anything
+NOTHING_SENT = (Offline.kind, LimitReached.kind)  # errors that occur before anything is sent
 
 OwnData = Callable[[Policy], EndpointData]
 
@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Publication:
-    """What became of publishing once. ``error`` is a kind; ``next_at_ms`` None: nothing is planned."""
+    """Result of one publication. ``error`` is an error kind; ``next_at_ms`` None: none is scheduled."""
 
     sink: str
     ok: bool
@@ -44,28 +44,28 @@ class Publication:
 
 @dataclass(frozen=True, slots=True)
 class Publishing:
-    """What one sink is told, and how often (seconds, ± 10 %)."""
+    """Policy and interval (seconds, ± 10 %) of one sink."""
 
     policy: Policy
     interval_s: float
-    is_urgent: bool = False  # changes are told at once: telling costs one datagram
+    is_urgent: bool = False  # publish changes without a delay, as it costs one datagram
 
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """What one sink discloses. ``effective`` is what the policy comes to with today's addresses."""
+    """What one sink discloses. ``effective`` is the narrowest policy that covers our current addresses."""
 
     sink: str
     policy: Policy
     effective: Policy
-    sent: EndpointData | None  # the last time; None: nothing yet
+    sent: EndpointData | None  # last data sent; None: nothing yet
     last_sent_ms: int | None
     visible_to: str
     kept_s: float | None
 
 
 class Publisher:
-    """One sink's schedule. ``own_data`` says what a policy lets us publish right now; empty means nothing."""
+    """Schedule of one sink. ``own_data`` returns what a policy permits at the moment, possibly nothing."""
 
     def __init__(
         self,
@@ -83,9 +83,9 @@ class Publisher:
         self._emit = emit
         self._rng = rng
         self._instants = instants
-        self._published = EndpointData()  # what the sink was last told, successfully or not
-        self._is_there = False  # something of ours may be in the sink
-        self._sent: tuple[EndpointData, int] | None = None  # what left us last, and when (Unix ms)
+        self._published = EndpointData()  # data last passed to the sink, successfully or not
+        self._is_there = False  # the sink may hold a record of ours
+        self._sent: tuple[EndpointData, int] | None = None  # last data really sent, and when (Unix ms)
         self._failures = 0
         self._due = inf
         self._earlier = anyio.Event()
@@ -98,7 +98,7 @@ class Publisher:
         return self._sink.name
 
     async def run(self) -> None:
-        """Publish whenever it is due, until cancelled."""
+        """Publish whenever due, until cancelled."""
         while True:
             while anyio.current_time() < self._due:
                 self._earlier = anyio.Event()
@@ -111,7 +111,7 @@ class Publisher:
                 event.set()
 
     def disclosed(self) -> Published:
-        """Say what the sink knows of us, by what was handed to it."""
+        """Return what the sink knows about us, judged by what was sent to it."""
         disclosure = disclosure_of(self._sink)
         policy = self._publishing.policy
         data, sent_ms = self._sent or (None, None)
@@ -126,13 +126,13 @@ class Publisher:
         )
 
     def changed(self) -> None:
-        """Publish within a second if there is something else to say: that withdraws the old addresses."""
+        """Publish within a second if our data has changed: the new record replaces the old addresses."""
         if self._own_data(self._publishing.policy) != self._published:
             pause = DEBOUNCE_MIN_S + (DEBOUNCE_MAX_S - DEBOUNCE_MIN_S) * self._rng.random()
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))
 
     def change(self, publishing: Publishing) -> None:
-        """Go on with another policy and interval; what may not be said any longer is withdrawn soon."""
+        """Apply another policy and interval; data that is no longer permitted is withdrawn soon."""
         sooner = publishing.interval_s < self._publishing.interval_s and self._due < inf
         self._publishing = publishing
         if sooner:
@@ -140,17 +140,17 @@ class Publisher:
         self.changed()
 
     def forgotten(self) -> None:
-        """The sink is another one, or has lost everything: publish there again."""
+        """Publish again, because the sink was replaced or has lost our record."""
         self._published, self._is_there = EndpointData(), False
         self.changed()
 
     async def withdraw(self) -> None:
-        """Take back what was published, if anything and if it works; ``run`` must have ended."""
+        """Try to withdraw what was published. ``run`` must have ended."""
         if self._is_there:
             await self._tell(EndpointData())
 
     async def publish(self) -> Publication:
-        """Publish now and say what came of it."""
+        """Publish now and return the result."""
         done = anyio.Event()
         self._asked.append(done)
         self._advance(anyio.current_time())
@@ -183,14 +183,14 @@ class Publisher:
             self._failures += 1
             most_s = min(RETRY_MAX_S, self._publishing.interval_s)
             pause = backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=most_s)
-        self._due = min(self._due, now + pause)  # it may have been asked for meanwhile
+        self._due = min(self._due, now + pause)  # a publication may have been requested meanwhile
         next_at_ms = self._instants.at_ms(self._due, now) if self._due < inf else None
         publication = Publication(self.name, not error, stored, error, next_at_ms)
         self._emit(RecordPublished(self.name, publication.ok, error, publication.next_at_ms))
         return publication
 
     async def _tell(self, data: EndpointData) -> tuple[int, str | None]:
-        """Return at how many places the sink keeps ``data`` now, and the error kind if it failed."""
+        """Return how many places store ``data`` now, and the error kind if it failed."""
         stored, error = await self._try_to_tell(data)
         if error not in NOTHING_SENT:
             now = anyio.current_time()
@@ -206,6 +206,6 @@ class Publisher:
             return 0, exc.kind
         except TimeoutError:
             return 0, DialTimeout.kind
-        except Exception:  # a supervisor: one sink's bug must not end the node
+        except Exception:  # one sink's bug must not stop the node
             _log.exception("publishing by %s failed", self.name)
             return 0, InternalError.kind

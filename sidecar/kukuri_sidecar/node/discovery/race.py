@@ -1,4 +1,4 @@
-"""All providers at once, unstaggered, results merged as they come (iroh-wire.md 3.6)."""
+"""One lookup by all providers: they start at the same time, and results are merged as they arrive."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ _log = logging.getLogger(__name__)
 
 
 class Race:
-    """One question to several providers. What it has learnt so far can be read at any time.
+    """One lookup by several providers. Its attributes can be read at any time.
 
-    ``latency_s`` is when a provider's first usable find came; ``errors`` names the error kind of every
-    provider that came to an end without one.
+    ``latency_s`` holds the seconds until each provider's first usable result, ``errors`` the error kind of
+    every provider that finished without one.
     """
 
     def __init__(
@@ -32,7 +32,7 @@ class Race:
         providers: Sequence[DiscoveryProvider],
         on_latency: Callable[[str, float], None] = lambda *_: None,
     ) -> None:
-        """``on_latency`` hears of each new entry in ``latency_s``."""
+        """``on_latency`` is called for each new entry in ``latency_s``."""
         self._endpoint_id = endpoint_id
         self._providers = providers
         self._on_latency = on_latency
@@ -43,10 +43,10 @@ class Race:
     async def run(
         self, found: Callable[[Discovered], None], *, timeout_s: float, until_first: bool = False
     ) -> None:
-        """Tell ``found`` everything, until all providers are through, or one has found something.
+        """Call ``found`` for each result until all providers have finished, or until the first result.
 
-        A provider that is not through in time has the error ``dial_timeout``; one whose work is cut short
-        by another's find has none.
+        A provider that takes too long gets the error ``dial_timeout``; one that is cancelled because another
+        was faster gets none.
         """
         self._started_at = anyio.current_time()
         with anyio.move_on_after(timeout_s) as limit:
@@ -80,7 +80,7 @@ class Race:
         except SidecarError as exc:
             if name not in self.latency_s:
                 self.errors[name] = exc.kind
-        except Exception:  # a supervisor: one provider's bug must not end the others
+        except Exception:  # one provider's bug must not stop the others
             _log.exception("discovery provider %s failed", name)
             self.errors[name] = InternalError.kind
         else:

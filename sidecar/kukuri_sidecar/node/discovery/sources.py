@@ -1,4 +1,4 @@
-"""Which ways to find endpoints a configuration asks for. A new one: a function here, named in ``_ROWS``."""
+"""Discovery sources that a configuration enables. To add one, write a function and list it in ``_ROWS``."""
 
 from __future__ import annotations
 
@@ -7,53 +7,53 @@ from dataclasses import dataclass
 from functools import partial
 
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import uses_dht
-from kukuri_sidecar.node.dht.service import Dht
-from kukuri_sidecar.node.discovery.custom import Custom
+from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import DhtRecords
+from kukuri_sidecar.node.discovery.discovery import Source
 from kukuri_sidecar.node.discovery.dns import DnsRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.pkarr import PkarrRecords
+from kukuri_sidecar.node.discovery.provider_source import ProviderSource
 from kukuri_sidecar.node.discovery.publisher import Publishing
-from kukuri_sidecar.node.discovery.service import Source
 from kukuri_sidecar.node.events import Emit
-from kukuri_sidecar.node.providers.desk import Desk
-from kukuri_sidecar.node.rendezvous.nearby import Nearby
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
-LOCAL_INTERVAL_S = 3600.0  # ours: between two reports to the host; the network is told all the time
-PROVIDER_INTERVAL_S = 3600.0  # ours; whoever keeps our ticket may forget it as DHT nodes do
+LOCAL_INTERVAL_S = 3600.0  # between two reports to the application; queries are answered all the time
+PROVIDER_INTERVAL_S = 3600.0  # providers may expire our ticket, as DHT nodes do
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
-    """What the node has for its sources; the same for all of them, and for as long as it lives."""
+class SourceContext:
+    """Services of the node that its sources use; the same ones for the node's whole life."""
 
     identity: SecretKey
     dht: Dht
-    providers: Desk
+    providers: ProviderRegistry
     freshness: Freshness
     own_addresses: Callable[[], tuple[SocketAddr, ...]]
-    nearby: Nearby
-    agenda: Agenda
+    nearby: LocalNetworkRendezvous
+    timer_queue: TimerQueue
     tallies: Mapping[str, Tally]
-    """By source: what its questions came to."""
+    """Query statistics by source."""
     emit: Emit
     rng: Rng
     wall_ms: WallMs
 
 
-def wanted_sources(config: Config, node: Surroundings) -> list[Source]:
-    """Return what is switched on. Two calls with equal configurations return equal sources."""
+def wanted_sources(config: Config, node: SourceContext) -> list[Source]:
+    """Return the enabled sources. Equal configurations give equal sources."""
     return [source for row in _ROWS for source in row(config, node)]
 
 
-def _dht(config: Config, node: Surroundings) -> Iterable[Source]:
+def _dht(config: Config, node: SourceContext) -> Iterable[Source]:
     if not uses_dht(config):
         return ()
     records = partial(
@@ -68,7 +68,7 @@ def _dht(config: Config, node: Surroundings) -> Iterable[Source]:
     return (Source(records, Publishing(config.publish.dht, config.dht.republish_interval_ms / 1000)),)
 
 
-def _dns(config: Config, node: Surroundings) -> Iterable[Source]:
+def _dns(config: Config, node: SourceContext) -> Iterable[Source]:
     if not (config.enable_dns and config.dns.origins):
         return ()
     records = partial(
@@ -83,7 +83,7 @@ def _dns(config: Config, node: Surroundings) -> Iterable[Source]:
     return (Source(records),)
 
 
-def _pkarr(config: Config, node: Surroundings) -> Iterable[Source]:
+def _pkarr(config: Config, node: SourceContext) -> Iterable[Source]:
     if not (config.enable_pkarr and config.pkarr.relays):
         return ()
     records = partial(
@@ -101,7 +101,7 @@ def _pkarr(config: Config, node: Surroundings) -> Iterable[Source]:
     return (Source(records, Publishing(config.publish.dns_pkarr, config.pkarr.republish_interval_ms / 1000)),)
 
 
-def _local(config: Config, node: Surroundings) -> Iterable[Source]:
+def _local(config: Config, node: SourceContext) -> Iterable[Source]:
     if not config.enable_local or config.relay.mode == "only":
         return ()
     from kukuri_sidecar.node.discovery.local import LocalNetwork
@@ -113,26 +113,26 @@ def _local(config: Config, node: Surroundings) -> Iterable[Source]:
         node.nearby,
         node.tallies["local"],
         tuple(config.local.interfaces),
-        agenda=node.agenda,
+        timer_queue=node.timer_queue,
         emit=node.emit,
         rng=node.rng,
     )
     return (Source(network, Publishing(config.publish.local, LOCAL_INTERVAL_S, is_urgent=True)),)
 
 
-def _provider(config: Config, node: Surroundings) -> Iterable[Source]:
+def _provider(config: Config, node: SourceContext) -> Iterable[Source]:
     keepers = node.providers.names("publish")
     if not keepers and not node.providers.names("resolve"):
         return ()
-    custom = partial(Custom, node.providers, node.identity.endpoint_id, keepers)
+    custom = partial(ProviderSource, node.providers, node.identity.endpoint_id, keepers)
     return (Source(custom, Publishing(config.publish.provider, PROVIDER_INTERVAL_S) if keepers else None),)
 
 
-_ROWS: tuple[Callable[[Config, Surroundings], Iterable[Source]], ...] = (
+_ROWS: tuple[Callable[[Config, SourceContext], Iterable[Source]], ...] = (
     _dht,
     _dns,
     _local,
     _pkarr,
     _provider,
 )
-"""Each returns no source when it is switched off; heavy imports belong inside."""
+"""Each function returns nothing if its source is disabled. Heavy modules are imported inside it."""

@@ -1,7 +1,7 @@
-"""How we are, judged by what the services count: no I/O, no clock (api.md section 8).
+"""Health of the node, judged by the services' counters, without I/O or a clock.
 
-What gets worse must stay so for ``SETTLE_S`` before it is shown, what gets better is shown at once: who is on
-the border changes once, not every second. ``since`` is when a state really began.
+A worse state is shown only after it has lasted ``SETTLE_S``, a better one at once, so that a component at the
+threshold does not flap. ``since`` is when a state really began.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
 from kukuri_sidecar.node.events import Online, Udp
 from kukuri_sidecar.proto.tally import Tally
 
-SETTLE_S = 5.0  # ours: longer than one lost packet, shorter than a person's patience
-GRACE_S = 30.0  # ours: a look-up in the public DHT takes 2 to 8 s, a dial 10 s, and one of each may fail
-MIN_GOOD_NODES = 8  # api.md section 8, as the next two
-DHT_ANSWER_S = 900.0
-LAG_S = 60.0
-SILENCE_S = 30.0  # ours: sending for so long without hearing anything
-MIN_EVIDENCE = 8  # datagrams; ours: one dead peer or an address without a route proves nothing
-MAX_FAILURES = 3  # in a row, of every server: from then on nobody believes in chance
-SLOW_HOST_BYTES = 1 << 20  # ours: what waits for a host that reads too slowly
+SETTLE_S = 5.0  # longer than the effect of one lost packet, shorter than a person's patience
+GRACE_S = 30.0  # a lookup in the public DHT takes 2 to 8 s, a dial 10 s, and one of each may fail
+MIN_GOOD_NODES = 8  # with fewer, the DHT is degraded
+DHT_ANSWER_S = 900.0  # without an answer for this long, the DHT is not ok
+LAG_S = 60.0  # lost events and refused publishes count as a problem for this long
+SILENCE_S = 30.0  # sending for this long without receiving anything is a failure
+MIN_EVIDENCE = 8  # datagrams; fewer may all have gone to one dead peer or an address without a route
+MAX_FAILURES = 3  # consecutive failures of every server: more cannot be chance
+SLOW_HOST_BYTES = 1 << 20  # backlog of an application that reads too slowly
 
 _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
 
 
 @dataclass(frozen=True, slots=True)
 class LocalFacts:
-    """Local discovery: on how many links, and how much came, our own words included."""
+    """Local discovery: the number of links and of received messages, our own included."""
 
     links: int
     heard: int
@@ -39,7 +39,7 @@ class LocalFacts:
 
 @dataclass(frozen=True, slots=True)
 class RelayFacts:
-    """Our home relay, how many could be it, and how many of them refuse or do not answer."""
+    """Our home relay, the number of configured relays, and how many of them refuse or do not answer."""
 
     home: str | None = None
     wanted: int = 0
@@ -48,14 +48,14 @@ class RelayFacts:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """One look at the node. None: switched off."""
+    """Input of one health check. None: switched off."""
 
     online: Online
     topics: TopicHealth
     connected: int
     max_peers: int
     dht: DhtFigures | None = None
-    has_dht_contacts: bool = True  # somebody to begin with
+    has_dht_contacts: bool = True  # there are nodes to bootstrap from
     dns: Tally | None = None
     pkarr: Tally | None = None
     relay: RelayFacts | None = None
@@ -63,16 +63,16 @@ class Facts:
     udp: Udp = Udp.UNKNOWN
     is_udp_shut_here: bool = False  # blocked by a firewall on this machine
     datagrams_sent: int = 0
-    datagrams_refused: int = 0  # by our own system
+    datagrams_refused: int = 0  # rejected by our own operating system
     datagrams_received: int = 0
     dials_failed: int = 0
     dial_error: str | None = None  # kind of the last failure
     received: int = 0  # messages
     published: int = 0
-    limited: int = 0  # publishes refused for their rate
+    limited: int = 0  # publishes refused by the rate limit
     lagged: int = 0
     queue_bytes: int = 0
-    is_host_deaf: bool = False  # a write to it does not end
+    is_host_deaf: bool = False  # a write to the application is blocked
     writes_to_host: int = 0
     has_profile: bool = False
     writes: int = 0  # to the disk
@@ -80,49 +80,49 @@ class Facts:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    """What one look says of a component."""
+class HealthVerdict:
+    """Judgement of one component, based on one observation."""
 
     state: State
     detail: str
     last_error: str | None = None
-    is_certain: bool = False  # proven already: shown at once, however bad
+    is_certain: bool = False  # shown at once, however bad
 
 
-OFF = Verdict("disabled", "switched off")
+OFF = HealthVerdict("disabled", "switched off")
 
 
 @dataclass(slots=True)
 class Shown:
-    """What is told of a component. ``since`` in monotonic seconds."""
+    """State that is shown for a component. ``since`` in monotonic seconds."""
 
-    verdict: Verdict
+    verdict: HealthVerdict
     since: float
-    worse: tuple[State, float] | None = None  # what it seems to have become, and when
+    worse: tuple[State, float] | None = None  # a worse state that has not lasted long enough, and its start
 
 
 @dataclass(slots=True)
 class _Times:
-    """When things last happened, in monotonic seconds; found by comparing one look with the next."""
+    """Times of the last events (monotonic seconds), found by comparing successive observations."""
 
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
-    unanswered: float | None = None  # the first sending since something came
-    unanswered_from: int = 0  # datagrams sent until then
-    refused_from: int = 0  # datagrams refused until one left
+    unanswered: float | None = None  # the first send since the last datagram received
+    unanswered_from: int = 0  # datagrams sent before that
+    refused_from: int = 0  # datagrams refused before the last successful send
     lagged: float = -inf
     limited: float = -inf
     written: float = -inf
     lonely: float | None = None  # no connection while a topic is joined
-    failures_before: int = 0  # dials that had failed until then
+    failures_before: int = 0  # dials that had failed before that
     isolated: float | None = None
     local_on: float = inf
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """What the last look changed; empty when nothing did."""
+    """Changes found by the last observation; false if there are none."""
 
     components: Mapping[str, State] = field(default_factory=dict)
     is_other_overall: bool = False
@@ -132,7 +132,7 @@ class Changes:
 
 
 class HealthWatch:
-    """Takes one look after the other, at most seconds apart."""
+    """Tracks the node's health by successive observations, at most seconds apart."""
 
     def __init__(self) -> None:
         self.components: dict[str, Shown] = {}
@@ -142,7 +142,7 @@ class HealthWatch:
         self._before: Facts | None = None
 
     def observe(self, facts: Facts, now: float) -> Changes:
-        """Judge anew. The first look changes nothing: there was nothing to change."""
+        """Update the health and return what changed. The first observation reports no changes."""
         is_first = self._before is None
         self._note_times(facts, self._before or facts, now)
         self._before = facts
@@ -192,8 +192,8 @@ class HealthWatch:
         times.local_on = inf if facts.local is None else min(times.local_on, now)
 
 
-def judge(facts: Facts, times: _Times, now: float) -> dict[str, Verdict]:
-    """Return what this very look says of every component."""
+def judge(facts: Facts, times: _Times, now: float) -> dict[str, HealthVerdict]:
+    """Judge every component by this observation alone."""
     return {
         "dht": _dht(facts, times, now),
         "dns": _servers(facts.dns, "server"),
@@ -209,140 +209,144 @@ def judge(facts: Facts, times: _Times, now: float) -> dict[str, Verdict]:
     }
 
 
-def _dht(facts: Facts, times: _Times, now: float) -> Verdict:
+def _dht(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     dht = facts.dht
     if dht is None:
         return OFF
     if facts.udp is Udp.BLOCKED:
-        return Verdict("failed", "no UDP gets through", UdpBlocked.kind, is_certain=True)
+        return HealthVerdict("failed", "no UDP gets through", UdpBlocked.kind, is_certain=True)
     good = "1 good node" if dht.nodes_good == 1 else f"{dht.nodes_good} good nodes"
     if dht.nodes_good >= MIN_GOOD_NODES and now < times.dht_answered + DHT_ANSWER_S:
-        return Verdict("ok", good)
+        return HealthVerdict("ok", good)
     if not (facts.has_dht_contacts or dht.nodes_good or dht.nodes_dubious):
-        return Verdict("idle", "nobody is known to begin with")
+        return HealthVerdict("idle", "nobody is known to begin with")
     if now < times.dht_on + GRACE_S:
-        return Verdict("starting", good)
+        return HealthVerdict("starting", good)
     if dht.nodes_good and now < times.dht_answered + DHT_ANSWER_S:
-        return Verdict("degraded", f"{good}, {MIN_GOOD_NODES} are needed")
-    return Verdict("failed", "no node answers", "offline")
+        return HealthVerdict("degraded", f"{good}, {MIN_GOOD_NODES} are needed")
+    return HealthVerdict("failed", "no node answers", "offline")
 
 
-def _servers(tally: Tally | None, noun: str) -> Verdict:
-    """Judge by the best of them: one that answers is enough."""
+def _servers(tally: Tally | None, noun: str) -> HealthVerdict:
+    """Judge by the best server: one that answers is enough."""
     if tally is None:
         return OFF
     asked = len(tally.failing)
     if not asked:
-        return Verdict("idle", "nothing had to be asked yet")
+        return HealthVerdict("idle", "nothing had to be asked yet")
     well = sum(not failures for failures in tally.failing.values())
     of_all = f"of {asked} {noun}{'s' if asked > 1 else ''}"
     if well:
-        return Verdict("ok", f"{well} {of_all} answer{'s' if well == 1 else ''}")
+        return HealthVerdict("ok", f"{well} {of_all} answer{'s' if well == 1 else ''}")
     is_chance = tally.ok > 0 and min(tally.failing.values()) < MAX_FAILURES
-    return Verdict("degraded" if is_chance else "failed", f"no answer {of_all}", tally.last_error)
+    return HealthVerdict("degraded" if is_chance else "failed", f"no answer {of_all}", tally.last_error)
 
 
-def _relay(relay: RelayFacts | None) -> Verdict:
+def _relay(relay: RelayFacts | None) -> HealthVerdict:
     if relay is None:
         return OFF
     if relay.home:
-        return Verdict("ok", relay.home)
+        return HealthVerdict("ok", relay.home)
     if not relay.wanted:
-        return Verdict("idle", "none of our own is configured")
+        return HealthVerdict("idle", "none of our own is configured")
     if relay.failing < relay.wanted:
-        return Verdict("starting", "no relay serves us yet")
-    return Verdict(
+        return HealthVerdict("starting", "no relay serves us yet")
+    return HealthVerdict(
         "failed", f"no answer of {relay.wanted} relay{'s' if relay.wanted > 1 else ''}", "relay_unavailable"
     )
 
 
-def _local(facts: Facts, times: _Times, now: float) -> Verdict:
+def _local(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     local = facts.local
     if local is None:
         return OFF
     if not local.links:
         if local.error:
-            return Verdict("failed", "the network refuses multicast", local.error)
-        return Verdict("idle", "there is no local network")
+            return HealthVerdict("failed", "the network refuses multicast", local.error)
+        return HealthVerdict("idle", "there is no local network")
     if local.heard:
-        return Verdict("ok", f"on {local.links} network{'s' if local.links > 1 else ''}")
+        return HealthVerdict("ok", f"on {local.links} network{'s' if local.links > 1 else ''}")
     if now < times.local_on + GRACE_S:
-        return Verdict("starting", "nothing was heard yet")
-    return Verdict("degraded", "not even our own questions come back")
+        return HealthVerdict("starting", "nothing was heard yet")
+    return HealthVerdict("degraded", "not even our own questions come back")
 
 
-def _udp(facts: Facts, times: _Times) -> Verdict:
+def _udp(facts: Facts, times: _Times) -> HealthVerdict:
     if facts.udp is Udp.BLOCKED:
         where = "a firewall on this machine" if facts.is_udp_shut_here else "the network"
-        return Verdict("failed", f"{where} lets no UDP through", UdpBlocked.kind, is_certain=True)
+        return HealthVerdict("failed", f"{where} lets no UDP through", UdpBlocked.kind, is_certain=True)
     if facts.datagrams_refused - times.refused_from >= MIN_EVIDENCE:
-        return Verdict("failed", "there is no way out of this machine", "offline")
+        return HealthVerdict("failed", "there is no way out of this machine", "offline")
     if not facts.datagrams_sent:
-        return Verdict("idle", "nothing had to be sent yet")
+        return HealthVerdict("idle", "nothing had to be sent yet")
     if times.unanswered is not None:
         count = facts.datagrams_sent - times.unanswered_from
         if times.sent >= times.unanswered + SILENCE_S and count >= MIN_EVIDENCE:
-            if facts.dht and facts.has_dht_contacts:  # several hosts of several networks were asked
-                return Verdict("failed", f"{count} datagrams left, none came", "offline")
-            return Verdict("degraded", f"{count} datagrams left, none came", "dial_timeout")
+            if facts.dht and facts.has_dht_contacts:  # several hosts in different networks were contacted
+                return HealthVerdict("failed", f"{count} datagrams left, none came", "offline")
+            return HealthVerdict("degraded", f"{count} datagrams left, none came", "dial_timeout")
     if not facts.datagrams_received:
-        return Verdict("starting", "nothing came yet")
-    return Verdict("ok", "datagrams leave and arrive")
+        return HealthVerdict("starting", "nothing came yet")
+    return HealthVerdict("ok", "datagrams leave and arrive")
 
 
-def _peers(facts: Facts, times: _Times, now: float) -> Verdict:
+def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if facts.connected:
-        return Verdict("ok", f"{facts.connected} of {facts.max_peers}")
+        return HealthVerdict("ok", f"{facts.connected} of {facts.max_peers}")
     if times.lonely is None:
-        return Verdict("idle", "no topic is joined")
+        return HealthVerdict("idle", "no topic is joined")
     if now < times.lonely + GRACE_S:
-        return Verdict("starting", "looking for somebody")
+        return HealthVerdict("starting", "looking for somebody")
     if facts.dials_failed > times.failures_before:
-        return Verdict("failed", "nobody can be reached", facts.dial_error)
-    return Verdict("degraded", "nobody was found yet", "no_addresses")
+        return HealthVerdict("failed", "nobody can be reached", facts.dial_error)
+    return HealthVerdict("degraded", "nobody was found yet", "no_addresses")
 
 
-def _topics(facts: Facts, times: _Times, now: float) -> Verdict:
+def _topics(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     topics = facts.topics
     count = _count(topics)
     if not count:
-        return Verdict("idle", "no topic is joined")
+        return HealthVerdict("idle", "no topic is joined")
     if not topics.isolated:
-        return Verdict("ok" if topics.joined else "starting", f"{topics.joined} of {count} joined")
+        return HealthVerdict("ok" if topics.joined else "starting", f"{topics.joined} of {count} joined")
     if times.isolated is not None and now < times.isolated + GRACE_S:
-        return Verdict("starting", f"{topics.joined} of {count} joined")
+        return HealthVerdict("starting", f"{topics.joined} of {count} joined")
     state: State = "degraded" if topics.joined else "failed"
-    return Verdict(state, f"{topics.isolated} of {count} without a neighbour", "no_neighbors")
+    return HealthVerdict(state, f"{topics.isolated} of {count} without a neighbour", "no_neighbors")
 
 
-def _messages(facts: Facts, times: _Times, now: float) -> Verdict:
+def _messages(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if now < times.lagged + LAG_S:
-        return Verdict("degraded", "the host reads too slowly: events were lost", "limit_reached")
+        return HealthVerdict("degraded", "the host reads too slowly: events were lost", "limit_reached")
     if now < times.limited + LAG_S:
-        return Verdict("degraded", "more is published than the limits allow", "rate_limited")
+        return HealthVerdict("degraded", "more is published than the limits allow", "rate_limited")
     if not _count(facts.topics):
-        return Verdict("idle", "no topic is joined")
-    return Verdict("ok", f"{facts.received} received, {facts.published} published")
+        return HealthVerdict("idle", "no topic is joined")
+    return HealthVerdict("ok", f"{facts.received} received, {facts.published} published")
 
 
-def _storage(facts: Facts) -> Verdict:
+def _storage(facts: Facts) -> HealthVerdict:
     if not facts.has_profile:
-        return Verdict("disabled", "an ephemeral profile keeps nothing")
+        return HealthVerdict("disabled", "an ephemeral profile keeps nothing")
     if facts.write_error:
-        return Verdict("failed", "the profile cannot be written", facts.write_error)
-    return Verdict("ok", "written") if facts.writes else Verdict("idle", "nothing had to be written yet")
+        return HealthVerdict("failed", "the profile cannot be written", facts.write_error)
+    return (
+        HealthVerdict("ok", "written")
+        if facts.writes
+        else HealthVerdict("idle", "nothing had to be written yet")
+    )
 
 
-def _rpc(facts: Facts, times: _Times, now: float) -> Verdict:
+def _rpc(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if facts.is_host_deaf and now >= times.written + SETTLE_S:
-        return Verdict("failed", "the host does not read")
+        return HealthVerdict("failed", "the host does not read")
     if facts.queue_bytes >= SLOW_HOST_BYTES:
-        return Verdict("degraded", "the host reads too slowly")
-    return Verdict("ok", "the host reads")
+        return HealthVerdict("degraded", "the host reads too slowly")
+    return HealthVerdict("ok", "the host reads")
 
 
-def _show(shown: Shown, verdict: Verdict, now: float) -> bool:
-    """Take a verdict over; say whether the component is in another state now."""
+def _show(shown: Shown, verdict: HealthVerdict, now: float) -> bool:
+    """Apply a verdict; return whether the shown state has changed."""
     before, after = shown.verdict.state, verdict.state
     if after == before:
         shown.verdict, shown.worse = verdict, None

@@ -1,4 +1,4 @@
-"""What we disclose, to whom and for how long, asked of the very services that do it (api.md 4.4)."""
+"""Privacy report: what we disclose, to whom and for how long, as stated by the services that do it."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 from kukuri_sidecar.net.relay_paths import RelayPaths
 from kukuri_sidecar.node.config.fields import Scheme
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.discovery.publisher import Published
-from kukuri_sidecar.node.discovery.service import Discovery
-from kukuri_sidecar.node.place.port_mapping import PortMapping
-from kukuri_sidecar.node.rendezvous.service import OBSERVABLE, Rendezvous
-from kukuri_sidecar.node.topics.service import Topics
+from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.rendezvous.rendezvous import OBSERVABLE, Rendezvous
+from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.ids import TopicId
 
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
@@ -22,7 +22,7 @@ RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay
 
 @dataclass(frozen=True, slots=True)
 class Privacy:
-    """``topics`` are all that are joined, each with the schemes by which it looks for members now."""
+    """``topics`` lists all joined topics, each with the rendezvous schemes that it uses at present."""
 
     published: tuple[Published, ...]
     observable: tuple[str, ...]
@@ -39,7 +39,7 @@ def describe(
     *,
     is_hidden: bool,
 ) -> Privacy:
-    """Put together what each of the services says of itself; ``is_hidden``: relays are the only way."""
+    """Combine the disclosures of all services. ``is_hidden``: we are in relay-only mode."""
     published, seen = discovery.disclosed()
     schemes = rendezvous.disclosed()
     joined = [topic.topic_id for topic in topics.list(None)]

@@ -1,4 +1,7 @@
-"""Where peers were said to be. Hints only: a wrong one can waste a dial, never change who we talk to."""
+"""Known addresses and relays of peers, by the source that named them.
+
+Addresses are only hints: the handshake authenticates the peer, so a wrong one can only waste a dial.
+"""
 
 from __future__ import annotations
 
@@ -9,21 +12,21 @@ from dataclasses import dataclass, field
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_PEERS = 1024  # api.md section 6: persist_peers
-MAX_ADDRESSES_PER_ORIGIN = 8  # trust.md E3: one lying source must not fill the dial
-MAX_ORIGINS = 10  # api.md section 4.5 names ten
-MAX_RELAYS_PER_ORIGIN = 2  # the same
-HOST_ORIGINS = ("bootstrap", "ticket")  # told by our own user: strangers must not push these out
-MAX_STRANGERS = 256  # ours: hearsay and who came by himself; with more of them they make room for each other
-UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # these peers were named to us, or found us
+MAX_PEERS = 1024  # as many as are saved for the next run
+MAX_ADDRESSES_PER_ORIGIN = 8  # one false source must not fill the whole dial
+MAX_ORIGINS = 10  # as many as ``peer.list`` can name
+MAX_RELAYS_PER_ORIGIN = 2  # for the same reason as the addresses
+HOST_ORIGINS = ("bootstrap", "ticket")  # named by the host: peers from other sources must not evict these
+MAX_STRANGERS = 256  # peers known by hearsay or from their own dial; above it they evict each other
+UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # origins that are no discovery sources
 
 
 @dataclass
 class _Entry:
     by_origin: dict[str, tuple[HostPort, ...]] = field(default_factory=dict)
     relays: dict[str, tuple[str, ...]] = field(default_factory=dict)  # by origin as well
-    proven: HostPort | None = None  # an authenticated connection stood here ...
-    proven_ms: int = 0  # ... the last time at this Unix time
+    proven: HostPort | None = None  # address of the last authenticated connection
+    proven_ms: int = 0  # Unix time of that connection
 
     @property
     def is_from_host(self) -> bool:
@@ -31,21 +34,22 @@ class _Entry:
 
     @property
     def is_stranger(self) -> bool:
-        """Say whether we never met the peer by going there."""
+        """Return whether the peer is known only by hearsay or because it dialled us."""
         return not self.is_from_host and (self.proven is None or tuple(self.by_origin) == ("inbound",))
 
 
 class AddressBook:
-    """At most ``MAX_PEERS`` peers, the least recently mentioned forgotten first.
+    """Addresses of at most ``MAX_PEERS`` peers; the least recently mentioned one is forgotten first.
 
-    Peers that the host named are forgotten last: they are the way back into a swarm, and nobody repeats them.
-    Strangers push out each other first: anybody can invent some or be many.
+    Peers that the host named are forgotten last: they are the way back into a swarm, and no other source
+    repeats them. Peers known only by hearsay or from their own dial go first when there are many, since
+    anyone can create them.
     """
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _Entry] = {}
         self._strangers: dict[EndpointId, None] = {}  # in the same order
-        self.discovered = 0  # peers that some source told us of; whoever was forgotten counts again
+        self.discovered = 0  # peers that a discovery source named; a forgotten one counts again
 
     def learn(
         self,
@@ -54,9 +58,9 @@ class AddressBook:
         origin: str,
         relay_urls: Iterable[str] = (),
     ) -> None:
-        """Replace what ``origin`` says about the peer; empty lists change nothing but record the origin.
+        """Replace what ``origin`` says about the peer; empty lists only record the origin.
 
-        Places that no datagram to one peer can reach are left out.
+        Addresses that cannot be dialled, such as multicast ones, are left out.
         """
         entry = self._touch(endpoint_id)
         if origin not in UNDISCOVERED and all(one in UNDISCOVERED for one in entry.by_origin):
@@ -72,14 +76,14 @@ class AddressBook:
         self._sort(endpoint_id, entry)
 
     def prove(self, endpoint_id: EndpointId, address: SocketAddr | HostPort, at_ms: int) -> None:
-        """Note where the peer really answered, and when (Unix ms); it is tried first from now on."""
+        """Store the address of an authenticated connection and its Unix time in ms; it is dialled first."""
         entry = self._touch(endpoint_id)
         entry.proven = HostPort(*address)
         entry.proven_ms = at_ms
         self._sort(endpoint_id, entry)
 
     def proven(self) -> list[tuple[EndpointId, HostPort, int]]:
-        """Return every peer that answered somewhere: where, and the last time (Unix ms)."""
+        """Return peer, address and time (Unix ms) of the last authenticated connection with each peer."""
         return [
             (endpoint_id, entry.proven, entry.proven_ms)
             for endpoint_id, entry in self._entries.items()
@@ -87,7 +91,7 @@ class AddressBook:
         ]
 
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
-        """Return every known place, the proven one first, without duplicates."""
+        """Return every known address, the proven one first, without duplicates."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return ()
@@ -97,19 +101,19 @@ class AddressBook:
         return tuple(places)
 
     def relays(self, endpoint_id: EndpointId) -> tuple[str, ...]:
-        """Return the relays that the peer may be behind, without duplicates."""
+        """Return the relays through which the peer may be reachable, without duplicates."""
         entry = self._entries.get(endpoint_id)
         return tuple(dict.fromkeys(url for urls in entry.relays.values() for url in urls)) if entry else ()
 
     def is_vouched_for(self, endpoint_id: EndpointId, host: HostPort) -> bool:
-        """Say whether the place was proven, or named by our own user: then no stranger aims us at it."""
+        """Return whether the address was proven or named by the host; dials of others are rate limited."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return False
         return host == entry.proven or any(host in entry.by_origin.get(origin, ()) for origin in HOST_ORIGINS)
 
     def origins(self, endpoint_id: EndpointId) -> tuple[str, ...]:
-        """Return who told us about the peer, in the order they did."""
+        """Return the sources that named the peer, in the order of their first report."""
         entry = self._entries.get(endpoint_id)
         return tuple(entry.by_origin) if entry else ()
 
@@ -118,12 +122,12 @@ class AddressBook:
         return tuple(self._entries)
 
     def adopt(self, other: AddressBook) -> None:
-        """Go on with what ``other`` knows."""
+        """Take over the entries of ``other``."""
         self._entries = dict(other._entries)
         self._strangers = dict(other._strangers)
 
     def forget(self, endpoint_id: EndpointId) -> None:
-        """Drop everything about the peer."""
+        """Delete everything about the peer."""
         self._entries.pop(endpoint_id, None)
         self._strangers.pop(endpoint_id, None)
 
@@ -161,9 +165,9 @@ class AddressBook:
 
 
 def _is_dialable(host: HostPort) -> bool:
-    """Say whether a datagram could reach one peer there; a name may always.
+    """Return whether the address can be one peer's; host names always pass.
 
-    Whether a private address is near enough is not known here.
+    Private addresses pass too: whether they are in one of our networks is checked elsewhere.
     """
     if not host.port:
         return False
@@ -173,6 +177,6 @@ def _is_dialable(host: HostPort) -> bool:
         return True
     if isinstance(ip, ipaddress.IPv6Address):
         if ip.ipv4_mapped is None:
-            return not (ip.is_multicast or ip.is_unspecified or ip.is_link_local)  # no scope: which link?
+            return not (ip.is_multicast or ip.is_unspecified or ip.is_link_local)  # the last needs a scope id
         ip = ip.ipv4_mapped
-    return not (ip.is_multicast or ip.is_unspecified or ip.is_reserved)  # reserved: 240/4 with the broadcast
+    return not (ip.is_multicast or ip.is_unspecified or ip.is_reserved)  # reserved: 240/4 with broadcast

@@ -1,6 +1,6 @@
-"""Strangers at the door: while the pool is nearly full they need a proof of work, and the host may say no.
+"""Admission of unknown inbound peers: a proof of work while the pool is nearly full, and a veto of the host.
 
-Both are off unless somebody asks for them: plain iroh nodes have no such proof (trust.md S2, S3).
+Both checks are off by default, because plain iroh nodes have no such proof of work.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from anyio.abc import TaskGroup
 from kukuri_sidecar.errors import Refused
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.providers.desk import Desk
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import encode_ticket
 
-ANSWER_S = 1.0  # trust.md S3: whoever is asked and stays silent lets everybody in
-CROWDED = 0.75  # S2: of the pool; only above that a proof is asked for
-MAX_KEPT = 256  # ours: events of one connection that waits; its data is bounded by its window
+ANSWER_S = 1.0  # a host that has not answered by then admits the peer
+CROWDED = 0.75  # share of the pool in use above which a proof of work is required
+MAX_KEPT = 256  # events buffered per waiting connection; its data is bounded by flow control
 
 Enter = Callable[[Connection], ConnectionUser]
 
@@ -29,27 +29,27 @@ _log = logging.getLogger(__name__)
 
 
 class Admission:
-    """Stands between the endpoint and the pool. ``open`` before the first connection."""
+    """Decides on inbound connections of unknown peers. Call ``open`` before the first connection."""
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:
-        self.desk: Desk | None = None
+        self.desk: ProviderRegistry | None = None
         self._taken = taken
         self._tasks: TaskGroup | None = None
         self.configure(config)
 
     def configure(self, config: Config) -> None:
-        """Go by another configuration from now on."""
+        """Apply a changed configuration."""
         self._bits = config.admission.pow_bits
         self._crowded = CROWDED * config.max_peers
 
     def open(self, tasks: TaskGroup) -> None:
-        """Ask the host's questions in these tasks."""
+        """Use this task group for questions to the host."""
         self._tasks = tasks
 
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:
-        """Return who uses an inbound connection of a stranger, None when it is refused at once.
+        """Return the user of an unknown peer's inbound connection, or None to refuse it.
 
-        While the host is asked that is a ``Visitor``; ``enter`` is called when the peer may come in.
+        While the host is asked, the user is a ``Visitor``; ``enter`` is called once the peer is admitted.
         """
         if self._bits and self._taken() >= self._crowded and proof_bits(connection.peer) < self._bits:
             return None
@@ -59,7 +59,7 @@ class Admission:
         self._tasks.start_soon(self._ask, self.desk, visitor, enter)
         return visitor
 
-    async def _ask(self, desk: Desk, visitor: Visitor, enter: Enter) -> None:
+    async def _ask(self, desk: ProviderRegistry, visitor: Visitor, enter: Enter) -> None:
         connection = visitor.connection
         address = connection.address
         ticket = encode_ticket(EndpointAddr(connection.peer, (address,) if address else (), ()))
@@ -74,7 +74,7 @@ class Admission:
 
 
 class Visitor:
-    """The user of a connection whose peer waits for an answer; what it sends meanwhile is kept."""
+    """Temporary user of a connection while the host decides; buffers what the peer sends."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -82,7 +82,7 @@ class Visitor:
         self._is_gone = False
 
     def come_in(self, enter: Enter) -> None:
-        """Hand the connection over, with everything that has happened on it."""
+        """Hand the connection to its actual user and replay the buffered events."""
         if self._is_gone:
             return
         user = self.connection.user = enter(self.connection)
@@ -96,20 +96,20 @@ class Visitor:
             self._kept.append(event)
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Keep data; its credit is not returned, so there is little of it."""
+        """Buffer the data; its flow control credit is not returned, which bounds the amount."""
         self._keep(lambda user: user.stream_data(connection, stream_id, data, end))
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Keep the fact."""
+        """Buffer the event."""
         self._keep(lambda user: user.stream_reset(connection, stream_id, code))
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Nothing was sent."""
+        """Ignore the event: nothing was sent on this connection."""
 
     def progressed(self, connection: Connection) -> None:
-        """Nothing was sent."""
+        """Ignore the event: nothing was sent on this connection."""
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """The peer does not want to wait."""
+        """Drop the buffered events, because the peer has left."""
         self._is_gone = True
         self._kept.clear()

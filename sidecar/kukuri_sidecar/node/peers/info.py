@@ -1,4 +1,4 @@
-"""What the host is told of a peer."""
+"""What ``peer.connect`` and ``peer.list`` report of a peer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 @dataclass(frozen=True, slots=True)
 class ConnectedPeer:
-    """A live, authenticated connection, for ``peer.connect``."""
+    """A live, authenticated connection; the result of ``peer.connect``."""
 
     endpoint_id: EndpointId
     path: str
@@ -28,7 +28,7 @@ class ConnectedPeer:
 
 @dataclass(frozen=True, slots=True)
 class PeerInfo:
-    """One row of ``peer.list``; instants are Unix milliseconds."""
+    """One row of ``peer.list``; times are Unix milliseconds."""
 
     endpoint_id: EndpointId
     state: PeerState | Literal["blocked"]
@@ -54,7 +54,7 @@ def describe(
     topics: tuple[TopicId, ...],
     instants: Instants,
 ) -> PeerInfo:
-    """Return the peer's row. ``origins``: who told us where it is; ``topics``: that we share."""
+    """Return the peer's row. ``origins``: sources that named it; ``topics``: where it is our neighbour."""
     connection = peer.connections[-1] if peer.connections else None
     state: PeerState | Literal["blocked"]
     if standing.is_refused:

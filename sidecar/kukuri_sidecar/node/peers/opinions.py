@@ -1,4 +1,4 @@
-"""What the application thinks of single peers: blocked, pinned, a weight (api.md 4.5). Decides nothing."""
+"""Store of what the application set for single peers: blocked, pinned, a weight."""
 
 from __future__ import annotations
 
@@ -8,14 +8,17 @@ from dataclasses import dataclass
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_BLOCKED = 1024  # what the gossip core takes (``GossipConfig.max_blocked``)
-MAX_PINNED = 64  # the same: ``max_pinned``; more than max_peers' default need no protection
-MAX_OPINIONS = 2048  # ours: with those that are only a weight
+MAX_BLOCKED = 1024  # limit of the gossip core (``GossipConfig.max_blocked``)
+MAX_PINNED = 64  # the same (``max_pinned``); more than the default of ``max_peers`` need no protection
+MAX_OPINIONS = 2048  # including peers with only a weight
 
 
 @dataclass(frozen=True, slots=True)
 class Opinion:
-    """``blocked``: no connection. ``pinned``: never evicted. ``weight``: -100 to 100, for the score."""
+    """The application's settings for a peer.
+
+    ``blocked``: no connection. ``pinned``: never evicted. ``weight``: -100 to 100, added to its score.
+    """
 
     blocked: bool = False
     pinned: bool = False
@@ -26,17 +29,20 @@ NEUTRAL = Opinion()
 
 
 class Opinions:
-    """At most ``MAX_OPINIONS``; a neutral one is none. Nothing is forgotten by itself: a block must hold."""
+    """Settings for at most ``MAX_OPINIONS`` peers, without neutral ones.
+
+    None is evicted to make room, because a block has to last.
+    """
 
     def __init__(self) -> None:
         self._opinions: dict[EndpointId, Opinion] = {}
 
     def of(self, endpoint_id: EndpointId) -> Opinion:
-        """Return what was said of the peer."""
+        """Return the settings for the peer."""
         return self._opinions.get(endpoint_id, NEUTRAL)
 
     def set(self, endpoint_id: EndpointId, opinion: Opinion) -> None:
-        """Replace an opinion; LimitReached, and no change, when there are too many of its kind."""
+        """Replace the settings for a peer; raises LimitReached, without a change, when there are too many."""
         before = self.of(endpoint_id)
         is_more = {
             "blocked_peers": opinion.blocked > before.blocked,
@@ -52,7 +58,7 @@ class Opinions:
             self._opinions[endpoint_id] = opinion
 
     def restore(self, opinions: Iterable[tuple[EndpointId, Opinion]]) -> None:
-        """Take those of the last run."""
+        """Take over the settings of the last run."""
         self._opinions |= dict(opinions)
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -65,16 +71,16 @@ class Opinions:
 
     @property
     def blocked(self) -> tuple[EndpointId, ...]:
-        """Whom we do not talk to."""
+        """Peers whose connections are refused."""
         return tuple(peer for peer, one in self._opinions.items() if one.blocked)
 
     @property
     def pinned(self) -> tuple[EndpointId, ...]:
-        """Who keeps its place."""
+        """Peers that are never evicted."""
         return tuple(peer for peer, one in self._opinions.items() if one.pinned)
 
     def all(self) -> Mapping[EndpointId, Opinion]:
-        """Return every opinion that is not neutral."""
+        """Return all settings that are not neutral."""
         return dict(self._opinions)
 
     def __contains__(self, endpoint_id: object) -> bool:

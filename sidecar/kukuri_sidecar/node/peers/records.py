@@ -1,4 +1,4 @@
-"""What the pool remembers of each peer: its connections, the dial under way, and how earlier ones ended."""
+"""What the connection pool keeps per peer: connections, the current dial, the result of earlier dials."""
 
 from __future__ import annotations
 
@@ -8,42 +8,42 @@ from typing import TypeAlias
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import Connection
-from kukuri_sidecar.node.peers.dialling import Dial
+from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_RECORDS = 1024  # peers we keep a back-off or an error for
+MAX_RECORDS = 1024  # peers with a stored backoff or error
 
 
 @dataclass
 class PeerRecord:
-    """Plain data; the parts of the pool write it, each the fields of its own concern."""
+    """State of one peer; each part of the pool writes its own fields."""
 
-    connections: list[Connection] = field(default_factory=list)  # the newest last: it is the one to send on
-    dial: Dial | None = None  # present while one is under way
+    connections: list[Connection] = field(default_factory=list)  # the last one is the newest and used to send
+    dial: Dial | None = None  # the running dial
     failures: int = 0
     retry_at: float = -inf  # monotonic seconds
     last_error: SidecarError | None = None
     connected_ms: int | None = None
-    path: str | None = None  # that the host knows of; None: not connected
-    looks: int = 0  # for a better way, in vain
-    look_at: float = -inf  # monotonic seconds; before, no other one
-    is_for_host: bool = False  # the host wants it; otherwise topics do, which may lose interest
-    is_kept: bool = False  # ... and wants it after a restart too
-    searches: int = 0  # in a row that did not lead to a connection
-    search_at: float = -inf  # monotonic seconds; before, no search by ourselves
-    is_forgotten: bool = False  # dropped as soon as nothing is under way any more
-    capabilities: Capability | None = None  # None: a plain node, as far as we know
+    path: str | None = None  # as last reported to the host; None: not connected
+    looks: int = 0  # failed attempts to find a better path
+    look_at: float = -inf  # monotonic seconds; no further attempt before
+    is_for_host: bool = False  # wanted by the host; otherwise only by topics, which may lose interest
+    is_kept: bool = False  # the host wants it connected after a restart too
+    searches: int = 0  # consecutive searches without a connection
+    search_at: float = -inf  # monotonic seconds; no automatic search before
+    is_forgotten: bool = False  # to be deleted once the peer has no connection or dial
+    capabilities: Capability | None = None  # None: a plain iroh node, as far as known
 
 
 PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
-"""Of all peers, at most ``MAX_RECORDS`` unless more are connected or dialled."""
+"""At most ``MAX_RECORDS``, unless more peers are connected or being dialled."""
 
 
 def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
-    """Return the peer's record; a new one takes the place of the oldest idle one when there are too many.
+    """Return the peer's record; a new one replaces the oldest idle one when there are too many.
 
-    Whom the host wants goes last: strangers that knock by the thousand must not undo its wish.
+    Peers that the host wants are replaced last, so that a flood of unknown peers cannot undo its request.
     """
     peer = records.get(endpoint_id)
     if peer is None:
@@ -54,7 +54,7 @@ def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
 
 
 def drop_forgotten(records: PeerRecords, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-    """Drop the record if the host wants that and nothing is under way any more."""
+    """Delete the record if the host asked for that and the peer has no connection or dial any more."""
     if peer.is_forgotten and not peer.connections and not peer.dial:
         records.pop(endpoint_id, None)
 

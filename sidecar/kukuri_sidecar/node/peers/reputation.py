@@ -1,4 +1,4 @@
-"""Whom we refuse: those whom the application has blocked, and those whose own conduct got them banned."""
+"""Decides which peers are refused: those the application blocked and those banned for their behaviour."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """What the application thinks of a peer, what we think, and why it is refused if it is."""
+    """The application's settings for a peer, our own rating, and the ban if there is one."""
 
     opinion: Opinion
-    score: float  # of its conduct alone
+    score: float  # from its behaviour alone
     faults: dict[Fault, int]
     ban: Ban | None
 
     @property
     def is_refused(self) -> bool:
-        """Say whether there are no connections with it."""
+        """Return whether connections with the peer are refused."""
         return self.opinion.blocked or self.ban is not None
 
 
 class Reputation:
-    """Opinions and conduct together. ``on_ban`` hears of every peer that is refused from now on."""
+    """Combines the application's settings with our own rating. ``on_ban`` is called for each banned peer."""
 
     def __init__(self, rng: Rng) -> None:
         self.opinions = Opinions()
@@ -42,7 +42,7 @@ class Reputation:
         self.on_ban: Callable[[EndpointId], None] = lambda _: None
 
     def of(self, peer: EndpointId) -> Standing:
-        """Return everything there is to say of the peer."""
+        """Return settings, rating and ban of the peer."""
         now = anyio.current_time()
         return Standing(
             self.opinions.of(peer),
@@ -52,7 +52,7 @@ class Reputation:
         )
 
     def refuses(self, peer: EndpointId) -> bool:
-        """Say whether there shall be no connection with the peer."""
+        """Return whether connections with the peer are refused."""
         return self.opinions.of(peer).blocked or self.conduct.ban(peer, anyio.current_time()) is not None
 
     def require_welcome(self, peer: EndpointId) -> None:
@@ -63,7 +63,7 @@ class Reputation:
             raise PeerBlocked(f"banned for its conduct: {ban.reason}", reason=str(ban.reason))
 
     def report(self, peer: EndpointId, fault: Fault, count: int = 1) -> None:
-        """Note that a connected peer broke a rule. Whom the application pinned is never banned."""
+        """Record that a connected peer broke a rule. Pinned peers are never banned."""
         opinion = self.opinions.of(peer)
         if opinion.pinned:
             return
@@ -73,7 +73,7 @@ class Reputation:
             self.on_ban(peer)
 
     def refused(self) -> tuple[tuple[EndpointId, ...], float]:
-        """Return whom to keep out of topics, at most ``MAX_BLOCKED``, and when (monotonic) that changes."""
+        """Return the refused peers, at most ``MAX_BLOCKED``, and when (monotonic) the next ban ends."""
         bans = self.conduct.bans(anyio.current_time())
         everybody = dict.fromkeys([*self.opinions.blocked, *reversed(bans)])
         return tuple(everybody)[:MAX_BLOCKED], min((ban.until for ban in bans.values()), default=inf)

@@ -1,4 +1,4 @@
-"""Searches for peers of which only the id is known, or whose addresses do not answer."""
+"""Searches for the addresses of peers that are known only by id or do not answer at known addresses."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 
-SEARCH_TIMEOUT_S = 15.0  # the pool's own limit; a look-up in the public DHT takes 2 to 8 s
+SEARCH_TIMEOUT_S = 15.0  # a lookup in the public DHT takes 2 to 8 s
 SEARCH_PAUSE_MIN_S = (
-    0.5  # between fruitless searches for one peer: each asks 30 strangers and tells them whom
+    0.5  # pause after a failed search: each search tells about 30 DHT nodes which peer we look for
 )
-SEARCH_PAUSE_MAX_S = 300.0  # ... we are interested in
+SEARCH_PAUSE_MAX_S = 300.0  # the pause grows up to this
 
 
 class Finder(Protocol):
-    """Who searches for peers by their id."""
+    """Searches for peers by endpoint id."""
 
     @property
     def can_find(self) -> bool:
-        """Say whether there is anybody to ask."""
+        """Return whether there is any source to ask."""
 
     async def find(
         self, endpoint_id: EndpointId, found: Callable[[Discovered], None], timeout_s: float
     ) -> dict[str, str]:
-        """Search until all sources are through or the time is over; return who failed, and how."""
+        """Search until all sources are done or time is up; return the error kind of each failed source."""
 
 
-class Searches:
-    """Asks the finder, ever more rarely for a peer that is never found; what it says goes to ``learn``."""
+class PeerSearches:
+    """Runs the searches, ever more rarely for a peer that is never found; results go to ``learn``."""
 
     def __init__(self, *, config: Config, rng: Rng, learn: Callable[[PeerHint, str], bool]) -> None:
         self.finder: Finder | None = None
@@ -46,16 +46,16 @@ class Searches:
         self._learn = learn
 
     def configure(self, config: Config) -> None:
-        """Go by another configuration from now on."""
+        """Apply a changed configuration."""
         self._config = config
 
     def may_begin(self, peer: PeerRecord) -> bool:
-        """Say whether there is anybody to ask, and the last search for the peer long enough ago."""
+        """Return whether there is a source to ask and the pause since the last search is over."""
         can_find = self.finder is not None and self.finder.can_find
         return can_find and anyio.current_time() >= peer.search_at
 
     async def run(self, endpoint_id: EndpointId, peer: PeerRecord) -> dict[str, str]:
-        """Learn where the peer is from every source; return who failed, and how."""
+        """Search for the peer in every source; return the error kind of each failed source."""
         assert self.finder is not None  # noqa: S101 - may_begin comes first
         peer.searches += 1
         peer.search_at = anyio.current_time() + backoff(

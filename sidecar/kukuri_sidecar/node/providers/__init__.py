@@ -1,4 +1,4 @@
-"""Discovery by others: the host over the RPC, Python plugins. They are asked questions and need not answer.
+"""Custom discovery providers: the application, by JSON-RPC, and Python plugins.
 
-Knows who is registered, what is asked and until when. What answers are good for is discovery's business.
+This package keeps the registered providers and the open questions; node/discovery judges the answers.
 """

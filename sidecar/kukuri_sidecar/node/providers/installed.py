@@ -1,4 +1,4 @@
-"""Which Python plugins there are. A file of its own, so that nobody without any loads what runs them."""
+"""Installed Python plugins. A separate module, so that the plugin runner is loaded only if there are any."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ GROUP = "kukuri_sidecar.discovery"
 
 
 class EntryPoint(Protocol):
-    """What ``importlib.metadata`` knows of a plugin."""
+    """The part of an ``importlib.metadata`` entry point that is used here."""
 
     @property
     def name(self) -> str:
         """The plugin's name."""
 
-    def load(self) -> Any:  # Any: a stranger's module
+    def load(self) -> Any:  # Any: third-party code
         """Import the factory."""
 
 
 def installed() -> list[EntryPoint]:
-    """Look on the disk: blocks. The frozen binary has no importlib.metadata, and so no plugins."""
+    """Return the plugins on disk (blocking). The frozen binary has no importlib.metadata, so no plugins."""
     try:
         from importlib.metadata import entry_points
     except ImportError:

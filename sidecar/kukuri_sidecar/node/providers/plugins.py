@@ -1,8 +1,8 @@
 """Providers written in Python: packages with an entry point in the group ``kukuri_sidecar.discovery``.
 
-The entry point is a factory: it takes our ``EndpointId`` and returns a ``DiscoveryProvider``, which keeps our
-record too if it is a ``Sink``. Each plugin lives in a thread and an event loop of its own: one that blocks,
-hangs or fails is late, nobody else. The frozen binary holds no plugins, unless whoever froze it put some in.
+The entry point is a factory that takes our ``EndpointId`` and returns a ``DiscoveryProvider``, which stores
+our record too if it is a ``Sink``. Each plugin has its own thread and event loop: one that blocks, hangs or
+fails delays nothing else. The frozen binary holds no plugins, unless its builder added some.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from anyio.lowlevel import EventLoopToken, current_token
 from kukuri_sidecar.errors import InternalError, SidecarError
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider, Sink
 from kukuri_sidecar.node.events import ProviderAsked, ProviderKind
-from kukuri_sidecar.node.providers.desk import Desk
 from kukuri_sidecar.node.providers.installed import EntryPoint
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, is_relay_url
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -32,24 +32,24 @@ from kukuri_sidecar.wire.ticket import decode_ticket
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-PREFIX = "python:"  # before a plugin's name; the host's own providers cannot have such a name
-MAX_UNHEARD = 32  # questions that a plugin has not even begun with; one that hangs is asked no more
-STOP_PATIENCE_S = 0.1  # for a plugin's clean-up when we end
+PREFIX = "python:"  # before a plugin's name; names of the application's providers cannot contain a colon
+MAX_UNHEARD = 32  # questions that a plugin has not started on; above that it counts as hanging
+STOP_PATIENCE_S = 0.1  # for a plugin's cleanup when the node stops
 
 _log = logging.getLogger(__name__)
 
 
-async def run_plugins(entries: Iterable[EntryPoint], desk: Desk, own_id: EndpointId) -> None:
-    """Load the plugins and have them answer until cancelled."""
+async def run_plugins(entries: Iterable[EntryPoint], desk: ProviderRegistry, own_id: EndpointId) -> None:
+    """Load the plugins and let them answer questions until cancelled."""
     async with anyio.create_task_group() as tasks:
         for entry in entries:
             tasks.start_soon(Plugin(entry, desk, own_id).run)
 
 
 class Plugin:
-    """One plugin, from its import to our end. Whatever is wrong with it stands in the log."""
+    """One plugin, from its import to the end of the node. Its errors are logged."""
 
-    def __init__(self, entry: EntryPoint, desk: Desk, own_id: EndpointId) -> None:
+    def __init__(self, entry: EntryPoint, desk: ProviderRegistry, own_id: EndpointId) -> None:
         self._entry = entry
         self._desk = desk
         self._own_id = own_id
@@ -57,7 +57,7 @@ class Plugin:
         self._unheard = 0
 
     async def run(self) -> None:
-        """Import, register and answer until cancelled; a plugin that cannot even be loaded is left out."""
+        """Import, register and answer until cancelled; a plugin that cannot be loaded is skipped."""
         portal = await _own_loop(self._name)
         try:
             provider: DiscoveryProvider = await portal.call_async(self._make, abandon_on_cancel=True)
@@ -76,7 +76,7 @@ class Plugin:
                 self._desk.register(self._name, kinds, ask)
                 _log.info("%s answers", self._name)
                 await anyio.sleep_forever()
-        except Exception:  # a supervisor: a plugin's bug ends the plugin
+        except Exception:  # a plugin's bug ends only the plugin
             _log.exception("%s cannot be used", self._name)
             self._desk.unregister(self._name)
         finally:
@@ -92,23 +92,23 @@ class Plugin:
     async def _answer(
         self, portal: BlockingPortal, provider: DiscoveryProvider, asked: ProviderAsked
     ) -> None:
-        """Have one question answered in the plugin's loop; in time, or not at all."""
+        """Have the plugin's loop answer one question; an answer after the timeout is dropped."""
         failure: SidecarError | None = None
         with anyio.move_on_after(asked.timeout_s):
             try:
                 await portal.call_async(self._work, provider, asked, current_token(), abandon_on_cancel=True)
             except SidecarError as exc:
                 failure = exc
-            except Exception:  # a supervisor: the next question may go better
+            except Exception:  # the next question may succeed
                 _log.exception("%s failed", self._name)
                 failure = InternalError(f"{self._name} failed; the log says how")
             self._desk.respond(asked.request_id, (), failure=failure)
 
     async def _work(self, provider: DiscoveryProvider, asked: ProviderAsked, ours: EventLoopToken) -> None:
-        """Runs in the plugin's loop; what concerns us goes back into ours, where errors of junk come from."""
+        """Run one question in the plugin's loop; pass each result to the node's loop, which validates it."""
         from_thread.run_sync(self._has_begun, token=ours)
         if isinstance(provider, Sink) and asked.kind == "publish":
-            ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()  # (): take back what was there
+            ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()  # (): withdraw our record
             await provider.publish(EndpointData(*ours_now))
             return
         finds = cast("AsyncGenerator[Discovered]", provider.resolve(asked.endpoint_id))
@@ -118,10 +118,10 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        self._unheard = 0  # it lives; what was given up meanwhile will never begin
+        self._unheard = 0  # the plugin responds; questions that timed out meanwhile will never start
 
     def _take(self, asked: ProviderAsked, found: Discovered) -> bool:
-        """Check and pass on a find; False when nobody waits for it any more."""
+        """Validate and forward a result; return False if the question is closed."""
         hosts = tuple(HostPort.parse(str(HostPort(*address))) for address in found.addresses)
         relays = tuple(url for url in found.relay_urls if is_relay_url(url))
         return self._desk.respond(
@@ -130,7 +130,7 @@ class Plugin:
 
 
 async def _own_loop(name: str) -> BlockingPortal:
-    """Start a thread with an event loop. It is a daemon: the process ends without waiting for it."""
+    """Start an event loop in a daemon thread, for which the process does not wait when it exits."""
     is_open = anyio.Event()
     ours = current_token()
     portals: list[BlockingPortal] = []

@@ -1,5 +1,9 @@
-"""Who is in this topic? Ways to find members of a topic that share nothing but its name.
+"""Rendezvous: finds members of a topic when only the topic's name is known.
 
-A provider yields candidates: addresses without identity, or ids without address. Whoever answers proves its
-id in the handshake and its membership by the topic protocol.
+A scheme yields candidates: addresses without an endpoint id, or ids without an address. The handshake
+proves a candidate's id, the gossip protocol its membership.
+
+``local_network`` finds members that publish the topic's tag by mDNS. Rust nodes publish no tags, so a topic
+without neighbours sends a gossip Join to two of them every 10 s, to each at most once in 10 minutes; a node
+that is not in the topic ignores it.
 """

@@ -1,4 +1,4 @@
-"""What came of looking for members, over all topics and schemes."""
+"""Counters of the search for topic members, over all topics and schemes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 
 @dataclass(slots=True)
-class Counters:
-    """Since the start."""
+class RendezvousCounters:
+    """Counters since the start."""
 
-    lookups: int = 0  # questions to the DHT, or to all providers at once
-    candidates: int = 0  # that were worth a try
-    meetings: int = 0  # candidates that were handed to the topic: they answered, or are named by their id
-    announces: int = 0  # times that somebody took our word where we are
+    lookups: int = 0  # DHT lookups, or questions to all providers at once
+    candidates: int = 0  # candidates that were tried
+    meetings: int = 0  # candidates passed to the topic, because they answered or were named by id
+    announces: int = 0  # times that the DHT or a provider accepted our address or record

@@ -1,4 +1,4 @@
-"""What a topic that looks for members says of itself and of how it wants to be found."""
+"""Description of a topic's search for members: the schemes to use and what the topic discloses."""
 
 from __future__ import annotations
 
@@ -6,24 +6,24 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from kukuri_sidecar.node.config.fields import Scheme
-from kukuri_sidecar.node.rendezvous.meet import Meeting
+from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How members of a topic look for each other: by which schemes, and among whom."""
+    """How members of a topic find each other: by which schemes, and with which shared secret."""
 
     schemes: tuple[Scheme, ...]
-    secret: bytes | None = field(default=None, repr=False)  # only those who know it are found
+    secret: bytes | None = field(default=None, repr=False)  # only members that know it find each other
 
 
 @dataclass(frozen=True, slots=True)
-class Search:
-    """A topic that looks for members, and what it lets them know."""
+class TopicSearch:
+    """A topic that searches for members, and the data that the schemes may disclose."""
 
     topic_id: TopicId
     plan: Plan
-    topics: Meeting
+    topics: CandidateDialer
     neighbors: Callable[[], Sequence[EndpointId]]
-    message_hashes: Callable[[], Sequence[bytes]]  # of the latest messages; scheme tracker shows them
+    message_hashes: Callable[[], Sequence[bytes]]  # of the latest messages; ``tracker`` publishes them

@@ -1,1 +1,1 @@
-"""What `kukuri-sidecar serve` runs: a DHT, a relay, a record server. Small networks of one's own."""
+"""Servers for private networks, run by `kukuri-sidecar serve`: a DHT, a relay and a record server."""

@@ -1,6 +1,6 @@
-"""Nodes that only serve the DHT: one to bootstrap a closed network from, or a whole network for tests.
+"""Standalone DHT nodes: one to bootstrap a private network from, or a whole network for tests.
 
-Each has a socket of its own; what they share is the loop. Knows nothing of identities, QUIC or topics.
+Each node has its own socket, and all share one event loop. They know nothing of identities, QUIC or topics.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.meaning import parse_bind
-from kukuri_sidecar.node.dht.service import Dht
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng, sample
 from kukuri_sidecar.proto.dht.config import DhtConfig
 from kukuri_sidecar.proto.dht.distance import key_of
@@ -29,16 +29,16 @@ from kukuri_sidecar.proto.dht.subnets import is_local
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-MAX_NODES = 4_096  # ours: a process has so many descriptors, and 12 /24s too few addresses for more
+MAX_NODES = 4_096  # limited by the file descriptors of a process
 MAX_DELAY_MS = 10_000
-NAMED_NODES = 8  # of a network; enough to bootstrap from
-PARALLEL_JOINS = 16  # ours: more make the network no sooner, one core is busy
-FIRST_CONTACTS = 8  # near and far ones, of each so many, that a new node of a network begins with
+NAMED_NODES = 8  # addresses reported for a network; enough to bootstrap from
+PARALLEL_JOINS = 16  # more are not faster, as one CPU core is busy
+FIRST_CONTACTS = 8  # a new node of a network starts with this many near and this many random ones
 SUBNETS = 250  # /24s of 127.1.0.0/16 that the nodes of a network are spread over
-NETWORK_HOST = "127.0.0.1"  # the bind address that means "all of loopback" to a network
+NETWORK_HOST = "127.0.0.1"  # with this bind address, a network is spread over all of loopback
 
-PUBLIC = DhtConfig(mode="server", serve_bytes_per_s=256_000.0)  # ours: 1,000 askers a second
-# Everybody on a local network may share one address, and nobody there is protected from himself.
+PUBLIC = DhtConfig(mode="server", serve_bytes_per_s=256_000.0)  # for about 1,000 queries a second
+# The nodes of a local network may all share one address, so the limits for each address must be high.
 LOCAL = DhtConfig(
     mode="server",
     queries_per_s=20_000.0,
@@ -46,15 +46,16 @@ LOCAL = DhtConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    amplification=20.0,  # a read-only Rust node cannot prove its address, and no forger is here
+    amplification=20.0,  # a read-only Rust node cannot prove its address, and spoofing is no threat here
 )
 
 
 @dataclass(frozen=True, slots=True)
 class DhtServerOptions:
-    """``nodes`` > 1 makes a network; ``dead`` of them (a fraction) fall silent once it has formed.
+    """Options of `serve dht`. ``nodes`` > 1 starts a network.
 
-    ``delay_s`` is how late every datagram of ours leaves.
+    ``dead`` is the fraction of nodes that stop answering once the network has formed; ``delay_s`` delays
+    every datagram that we send.
     """
 
     bind: SocketAddr
@@ -67,7 +68,7 @@ class DhtServerOptions:
 def check_options(
     *, bind: str, bootstrap: Sequence[str], nodes: int, dead: float, delay_ms: int
 ) -> DhtServerOptions:
-    """Return what a command line asks for; InvalidConfig with the name of the option that is wrong."""
+    """Validate the command line options. Raises InvalidConfig with the name of the wrong one."""
     for index, text in enumerate(bootstrap):
         try:
             HostPort.parse(text)
@@ -84,18 +85,18 @@ def check_options(
 
 
 class DhtServer:
-    """Serves until cancelled. ``run`` reports up to eight addresses of living nodes when all have joined."""
+    """DHT nodes that serve until cancelled. When all have joined, ``run`` reports some live addresses."""
 
     def __init__(self, options: DhtServerOptions, rng: Rng) -> None:
         self._options = options
         self._rng = rng
-        self._agenda = Agenda()
+        self._timer_queue = TimerQueue()
         self._members: list[_Member] = []
-        self._delay_s = 0.0  # until the network has formed
+        self._delay_s = 0.0  # 0 until the network has formed
         self._late: deque[tuple[float, UdpSocket, Sequence[Datagram]]] = deque()
 
     def bind(self) -> None:
-        """Bind every socket; OSError with the address as ``filename``, and nothing stays bound."""
+        """Bind every socket. If one fails, none stays bound, and OSError has its address as ``filename``."""
         try:
             for index in range(self._options.nodes):
                 self._members.append(_Member(UdpSocket(self._place(index), UdpCounters())))
@@ -106,10 +107,10 @@ class DhtServer:
     async def run(
         self, *, task_status: TaskStatus[tuple[SocketAddr, ...]] = anyio.TASK_STATUS_IGNORED
     ) -> None:
-        """Join, then serve; ``bind`` comes first."""
+        """Join the network, then serve. Call ``bind`` first."""
         try:
             async with anyio.create_task_group() as tasks:
-                await tasks.start(self._agenda.run)
+                await tasks.start(self._timer_queue.run)
                 await self._form(tasks)
                 self._delay_s = self._options.delay_s
                 dead = round(self._options.dead * len(self._members))
@@ -121,7 +122,7 @@ class DhtServer:
             self._close()
 
     async def _form(self, tasks: TaskGroup) -> None:
-        """Let one after the other join, from some that are there already and those that will be nearest."""
+        """Let the nodes join in order, each by random known nodes and by those nearest to its id."""
         slots = anyio.CapacityLimiter(PARALLEL_JOINS)
         known: list[NodeInfo] = []
         async with anyio.create_task_group() as joins:
@@ -140,11 +141,11 @@ class DhtServer:
             member.udp.close()
 
     def send(self, udp: UdpSocket, datagrams: Sequence[Datagram]) -> None:
-        """Send from one of our sockets, now or after the delay."""
+        """Send from one of our sockets, at once or after the configured delay."""
         if self._delay_s:
             self._late.append((anyio.current_time() + self._delay_s, udp, datagrams))
             if len(self._late) == 1:
-                self._agenda.set(self, self._late[0][0], self._send_late)
+                self._timer_queue.set(self, self._late[0][0], self._send_late)
         else:
             for data, to in datagrams:
                 udp.send(data, to)
@@ -155,10 +156,10 @@ class DhtServer:
             for data, to in datagrams:
                 udp.send(data, to)
         if self._late:
-            self._agenda.set(self, self._late[0][0], self._send_late)
+            self._timer_queue.set(self, self._late[0][0], self._send_late)
 
     def _place(self, index: int) -> SocketAddr:
-        """Return where a node binds: the first as told, others in many /24s where that is possible."""
+        """Return a node's bind address: the first as configured, others spread over many /24s if possible."""
         bind = self._options.bind
         if index == 0:
             return bind
@@ -172,7 +173,7 @@ class DhtServer:
         return Dht(
             config=PUBLIC if is_public else LOCAL,
             bootstrap=self._options.bootstrap,
-            agenda=self._agenda,
+            timer_queue=self._timer_queue,
             rng=self._rng,
             send=partial(self.send, udp),
             on_public_address=_ignore,
@@ -181,7 +182,7 @@ class DhtServer:
 
 
 class _Member:
-    """One node."""
+    """One DHT node."""
 
     def __init__(self, udp: UdpSocket) -> None:
         self.udp = udp
@@ -197,7 +198,7 @@ class _Member:
             task_status.started()
 
     async def join(self, contacts: int, slots: anyio.CapacityLimiter) -> None:
-        """Wait until so many nodes have answered."""
+        """Wait until ``contacts`` nodes have answered, then free the slot."""
         assert self._dht is not None  # noqa: S101 - run() comes first
         while sum(status.nodes_good for status in self._dht.status().values()) < contacts:
             self._heard = anyio.Event()
@@ -211,7 +212,7 @@ class _Member:
 
 
 def _has_all_of_loopback() -> bool:
-    """Say whether 127.0.0.0/8 can be bound; macOS has 127.0.0.1 only."""
+    """Return whether all of 127.0.0.0/8 can be bound; macOS has only 127.0.0.1."""
     try:
         UdpSocket(SocketAddr("127.1.0.1", 0), UdpCounters()).close()
     except OSError:

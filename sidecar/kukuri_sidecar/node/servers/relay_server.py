@@ -1,7 +1,7 @@
-"""A small iroh relay: for tests and communities of some hundred. Larger ones run n0's ``iroh-relay``.
+"""A small iroh relay for tests and communities of some hundred. Larger ones run n0's ``iroh-relay``.
 
-TLS is a reverse proxy's business. Whoever knows an id can send to it, as at every iroh relay; nobody can read
-what is sent, or speak for another id.
+TLS is left to a reverse proxy. As at every iroh relay, a client can send to any endpoint whose id it knows,
+but it cannot read the traffic of others or send under another id.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from kukuri_sidecar.proto.relay.server import Close, Effect, RelayTable, Send
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL
 
-MAX_QUEUE = 512  # datagrams for one client, as iroh-relay; then the oldest is dropped
-HANDSHAKE_S = 30.0  # iroh-relay's establish time-out
-SILENCE_S = 45.0  # ours: clients ping every 15 s
-SPARE_CONNECTIONS = 64  # beyond the clients: probes, and clients that hear a refusal
-MAX_REQUEST_BYTES = 1_024  # ours; nobody sends a body
+MAX_QUEUE = 512  # datagrams for one client, as in iroh-relay; above it the oldest is dropped
+HANDSHAKE_S = 30.0  # the handshake timeout of iroh-relay
+SILENCE_S = 45.0  # clients ping every 15 s
+SPARE_CONNECTIONS = 64  # beyond the clients: for latency probes, and for clients that must be refused
+MAX_REQUEST_BYTES = 1_024  # requests have no body
 MIN_BYTES_PER_S = MAX_FRAME_BYTES
 
 
 @dataclass(frozen=True, slots=True)
 class RelayOptions:
-    """``bytes_per_s`` is what each client may send; 0: no limit."""
+    """``bytes_per_s`` limits what each client may send; 0: no limit."""
 
     bind: SocketAddr
     max_clients: int
@@ -41,7 +41,7 @@ class RelayOptions:
 
 
 def check_options(*, bind: str, max_clients: int, bytes_per_s: int) -> RelayOptions:
-    """Return what the command line says. Raises InvalidConfig."""
+    """Validate the command line options. Raises InvalidConfig."""
     if max_clients < 1:
         raise InvalidConfig("max-clients: at least 1 expected", field="max-clients", index=None)
     if bytes_per_s and bytes_per_s < MIN_BYTES_PER_S:
@@ -52,12 +52,12 @@ def check_options(*, bind: str, max_clients: int, bytes_per_s: int) -> RelayOpti
 
 
 class _Client:
-    """A WebSocket and what waits for it."""
+    """One client's WebSocket and its send queues."""
 
     def __init__(self, websocket: WebSocket) -> None:
         self.websocket = websocket
         self.scope = anyio.CancelScope()
-        self._answers: list[bytes] = []  # bounded by what the client asks for between two writes
+        self._answers: list[bytes] = []  # bounded by the client's requests between two writes
         self._datagrams: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._is_last = False
         self._work = anyio.Event()
@@ -71,7 +71,7 @@ class _Client:
         self._work.set()
 
     async def write(self) -> None:
-        """Send what waits until the client is to go, or is gone."""
+        """Send queued messages until the client is to be disconnected or has left."""
         try:
             while not self._is_last or self._answers:
                 await self._work.wait()
@@ -87,7 +87,7 @@ class _Client:
 
 
 class RelayServer:
-    """``bind``, then ``run``."""
+    """The relay server; ``run`` starts it."""
 
     def __init__(self, options: RelayOptions, rng: Rng) -> None:
         self._options = options
@@ -101,7 +101,7 @@ class RelayServer:
         )
 
     async def run(self, *, task_status: TaskStatus[SocketAddr]) -> None:
-        """Serve until cancelled; ``started`` with the address. OSError when it cannot be bound."""
+        """Serve until cancelled; reports the address by ``started``. Raises OSError if it cannot be bound."""
         address = await self._server.bind()
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._server.run)
@@ -111,9 +111,9 @@ class RelayServer:
         path = request.target.partition("?")[0]
         if request.method != "GET":
             return HttpReply(HTTPStatus.METHOD_NOT_ALLOWED)
-        if path in ("/ping", "/healthz"):  # what iroh measures latency with
+        if path in ("/ping", "/healthz"):  # iroh measures latency with these
             return HttpReply(HTTPStatus.OK, headers={"access-control-allow-origin": "*"})
-        if path == "/generate_204":  # how iroh notices a captive portal
+        if path == "/generate_204":  # iroh detects captive portals with this
             challenge = request.headers.get("x-iroh-challenge", "")
             answer = {"x-iroh-response": f"response {challenge}"} if challenge else {}
             return HttpReply(HTTPStatus.NO_CONTENT, headers=answer)
@@ -175,7 +175,7 @@ class RelayServer:
                     messages = await client.websocket.receive()
                 for message in messages:
                     self._perform(self._table.receive(client, message))
-                if bucket:  # whoever sends too much is read later, as at iroh's relay: TCP slows it down
+                if bucket:  # as at iroh's relay, reading pauses after too much data: TCP slows the client
                     size = sum(map(len, messages))
                     await anyio.sleep(bucket.charge(anyio.current_time(), size))
         except (WebSocketEnded, TimeoutError):

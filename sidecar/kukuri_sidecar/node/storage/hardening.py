@@ -1,4 +1,4 @@
-"""What the system can do for our keys: no core dumps, no looking in by other programs (trust.md K2)."""
+"""Protection of our keys by the operating system: no core dumps, no access by other programs."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ _log = logging.getLogger(__name__)
 
 
 def harden() -> None:
-    """Close the process to debuggers and core dumps; for the frozen program, as developers need both.
+    """Disable core dumps and debuggers, only in the frozen program, as developers need both.
 
-    Python cannot wipe memory: whoever is root, or owns the host's process, can still read the key.
+    Python cannot wipe memory: root and the owner of the application's process can still read the key.
     """
     if not getattr(sys, "frozen", False) or sys.platform == "win32":
         return

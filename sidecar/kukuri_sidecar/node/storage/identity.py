@@ -1,4 +1,4 @@
-"""Who we are: the Ed25519 key from the host, from the profile, or fresh for this run only."""
+"""Our identity: the Ed25519 key from the application, from the profile, or created for this run only."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _IdentityFile(msgspec.Struct):
     secret_key_hex: str
 
     def __repr__(self) -> str:
-        return f"_IdentityFile(version={self.version})"  # tracebacks with locals never show the secret
+        return f"_IdentityFile(version={self.version})"  # keeps the secret out of tracebacks with locals
 
 
 class _AnyVersion(msgspec.Struct):
@@ -39,7 +39,7 @@ class _AnyVersion(msgspec.Struct):
 def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
     """Load the profile's key, or create it on the first start. Blocks on the disk: call it in a thread.
 
-    Raises IdentityCorrupt, and never replaces a file that is there: a silent new key would be a new person.
+    Raises IdentityCorrupt, and never replaces an existing file: a new key would silently change our identity.
     """
     found = profile.read_with_status(IDENTITY_FILE)
     if found is None:
@@ -54,7 +54,7 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
     if loaded is not None and loaded.version == IDENTITY_VERSION:
         with suppress(ValueError):
             return SecretKey(bytes.fromhex(loaded.secret_key_hex)), "loaded"
-    # No exception is under way here: its text, or a traceback's locals, might quote the secret.
+    # Not within an ``except`` block: the exception's text, or a traceback's locals, might quote the secret.
     any_version = _decode(data, _AnyVersion)
     if any_version is not None and any_version.version != IDENTITY_VERSION:
         raise IdentityCorrupt(f"{IDENTITY_FILE} has version {any_version.version}; this release reads only 1")
@@ -63,15 +63,15 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
     )
 
 
-class Search:
-    """Looks for a key with a proof of work, 60 us each; ``run`` it in a thread."""
+class KeySearch:
+    """Searches for a key with a proof of work, 60 us per try; call ``run`` in a thread."""
 
     def __init__(self, pow_bits: int) -> None:
-        self.is_over = False  # set it to end the search
+        self.is_over = False  # set this to end the search
         self._bits = pow_bits
 
     def run(self) -> SecretKey:
-        """Return the first key that is good enough, or, when the search is over, the last one tried."""
+        """Return the first key with enough bits, or the last one tried when the search is over."""
         while True:
             secret = SecretKey(os.urandom(SEED_BYTES))
             if self.is_over or proof_bits(secret.endpoint_id) >= self._bits:
@@ -79,10 +79,10 @@ class Search:
 
 
 def replace(profile: Profile | None, secret: SecretKey) -> None:
-    """Write a key in the place of the profile's, if there is one; the old key is gone for good.
+    """Replace the profile's key, if there is a profile; the old key is lost.
 
-    What newer versions have written beside it stays. Raises StorageError; then the old one is there, or the
-    new one if the very last step failed. Blocks on the disk.
+    Fields that newer versions have written are kept. Raises StorageError; then the file holds the old key, or
+    the new one if only the last step failed. Blocks on the disk.
     """
     if profile is not None:
         before = _decode(profile.read(IDENTITY_FILE) or b"{}", dict[str, object]) or {}
@@ -98,9 +98,9 @@ def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:
 
 
 def choose(seed: bytes | None, profile: Profile | None) -> tuple[SecretKey, Origin]:
-    """Take the host's key, else the profile's, else one for this run. Blocks on the disk with a profile.
+    """Take the application's key, else the profile's, else one for this run. A profile blocks on the disk.
 
-    Nothing is written for the host's key: it has its own keychain.
+    The application's key is not written to disk: the application keeps it in its own keychain.
     """
     if seed is not None:
         return SecretKey(seed), "host"

@@ -1,4 +1,4 @@
-"""What the node may send and receive per second, over all links, and what that has cost the messages."""
+"""Caps on the bytes per second that the node sends and receives over all connections."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from kukuri_sidecar.proto.allowance import Allowance
 
 
 class Bandwidth:
-    """Without a cap nothing is counted here: each question is one look at None."""
+    """The upload and the download cap. Without caps nothing is counted and every call is cheap."""
 
     def __init__(self, config: BandwidthConfig, carried: Callable[[], tuple[int, int]]) -> None:
-        """``carried`` returns the bytes sent and received so far, whatever they were for."""
+        """``carried`` returns the number of bytes sent and received so far, for whatever purpose."""
         self.is_adaptive = config.adaptive
-        self.is_up_capped = False  # else ``up_wait_s`` never asks for patience
+        self.is_up_capped = False  # False: ``up_wait_s`` always returns 0
         self.counters = HeldCounters()
         self._carried = carried
         self._caps = (0, 0)
@@ -24,7 +24,7 @@ class Bandwidth:
         self.configure(config)
 
     def configure(self, config: BandwidthConfig) -> None:
-        """Go by other caps from now on."""
+        """Apply changed caps."""
         self.is_adaptive = config.adaptive
         caps = (config.up_bytes_per_s, config.down_bytes_per_s)
         if caps != self._caps:
@@ -36,7 +36,7 @@ class Bandwidth:
             self.is_up_capped = self._up is not None
 
     def up_wait_s(self, now: float) -> float:
-        """Return the seconds until the next payload may be sent, 0.0 for now."""
+        """Return the seconds until the next payload may be sent, 0.0 if it may be sent now."""
         return 0.0 if self._up is None else self._up.wait_s(self._carried()[0], now)
 
     def down_wait_s(self, now: float) -> float:
@@ -44,6 +44,6 @@ class Bandwidth:
         return 0.0 if self._down is None else self._down.wait_s(self._carried()[1], now)
 
     def promise(self, size: int, now: float) -> None:
-        """A payload is being written that leaves later."""
+        """Count a payload that is being written now and will leave later."""
         if self._up is not None:
             self._up.promise(size, now)

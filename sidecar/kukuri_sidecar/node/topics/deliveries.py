@@ -1,4 +1,4 @@
-"""What members say: judged before it is passed on, told to the host once, each author's messages in order."""
+"""Delivery of received messages to the host: validated first, and in signed topics ordered per author."""
 
 from __future__ import annotations
 
@@ -7,52 +7,52 @@ from collections.abc import Iterable, Mapping
 import anyio
 
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.events import Emit, TopicInvalid, TopicMessage
-from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Opened
-from kukuri_sidecar.node.topics.topic import Counters, Topic
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
+from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.author_order import AuthorOrder
 from kukuri_sidecar.proto.gossip.events import Delivered
 from kukuri_sidecar.wire.hashes import tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-_Author = tuple[TopicId, EndpointId | None, int | None]  # whose numbers count together: topic, who, session
+_Author = tuple[TopicId, EndpointId | None, int | None]  # messages numbered together: topic, author, session
 
-INVALID_EVENT_EVERY = 100  # topic.invalid: the first and every 100th (api.md section 5)
+INVALID_EVENT_EVERY = 100  # ``topic.invalid`` reports the first and every 100th invalid message
 
 
 class Deliveries:
-    """Of all ``topics``, a view of those that are joined. Everything is called on the loop."""
+    """Delivers the messages of ``topics``, a live view of the joined ones. Call it on the event loop."""
 
     def __init__(
         self,
-        topics: Mapping[TopicId, Topic],
-        counters: Counters,
+        topics: Mapping[TopicId, JoinedTopic],
+        counters: TopicTotals,
         envelopes: Envelopes,
-        agenda: Agenda,
+        timer_queue: TimerQueue,
         emit: Emit,
         wall_ms: WallMs,
     ) -> None:
         self._topics = topics
         self._counters = counters
         self._envelopes = envelopes
-        self._agenda = agenda
+        self._timer_queue = timer_queue
         self._emit = emit
         self._wall_ms = wall_ms
         self._order: AuthorOrder[_Author, TopicMessage] = AuthorOrder()
-        self._opened: Opened | None = None  # the message that the core is about to deliver
+        self._opened: OpenedEnvelope | None = None  # the validated message that the core delivers next
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the bounds: name -> (used, limit)."""
         return {**self._order.fill(), **self._envelopes.fill()}
 
     def accept(self, topic_id: TopicId, sender: EndpointId, content: bytes, now: float) -> bool:
-        """Judge a message for the core, before it is delivered or passed on."""
+        """Return whether the core may deliver and forward the message."""
         topic = self._topics.get(topic_id)
         if topic is None:
             return False
         opened = self._envelopes.open(topic_id, topic.mode, content, now)
-        if isinstance(opened, Opened):
+        if isinstance(opened, OpenedEnvelope):
             self._opened = opened
             return True
         topic.invalid += 1
@@ -61,11 +61,11 @@ class Deliveries:
         return False
 
     def deliver(self, message: Delivered) -> None:
-        """Pass a message on to the host."""
+        """Report a message to the host."""
         topic = self._topics.get(message.topic_id)
         if topic is None:
             return
-        opened, self._opened = self._opened or Opened(message.content), None
+        opened, self._opened = self._opened or OpenedEnvelope(message.content), None
         topic.messages_in += 1
         if topic.latest is not None:
             topic.latest.append(tracker_message_hash(message.content))
@@ -80,7 +80,7 @@ class Deliveries:
             author_session=opened.author_session,
             author_seq=opened.author_seq,
         )
-        if topic.mode is Mode.SIGNED and message.round is not None:  # from a neighbour order is kept anyway
+        if topic.mode is Mode.SIGNED and message.round is not None:  # scope neighbors keeps its order
             self._emit_in_order(event, anyio.current_time())
         else:
             self._tell(event)
@@ -90,7 +90,7 @@ class Deliveries:
         self._emit(message)
 
     def _emit_in_order(self, event: TopicMessage, now: float) -> None:
-        """Let a message of a signed topic wait for an earlier one of its author (api.md section 5)."""
+        """Report a message of a signed topic, after waiting a while for the author's missing earlier ones."""
         key = (event.topic_id, event.author, event.author_session)
         self._emit_joined(self._order.take(key, event.author_seq or 0, event, len(event.payload), now))
         self._book_order()
@@ -100,9 +100,9 @@ class Deliveries:
             self._emit_joined(self._order.on_deadline(now))
             self._book_order()
 
-        self._agenda.set("author order", self._order.deadline(), give_up)
+        self._timer_queue.set("author order", self._order.deadline(), give_up)
 
     def _emit_joined(self, messages: Iterable[TopicMessage]) -> None:
         for message in messages:
-            if message.topic_id in self._topics:  # else we left it while the message waited
+            if message.topic_id in self._topics:  # the topic may have been left meanwhile
                 self._tell(message)

@@ -1,4 +1,4 @@
-"""Signed messages: wraps ours, and judges everybody's before it is delivered or passed on."""
+"""Signed messages: signs our own, and validates received ones before they are delivered or forwarded."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope, parse_envelop
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 
-MAX_AGE_MS = 120_000  # gossip-wire.md section 6: ts window -120 s ... +30 s
-MAX_AHEAD_MS = 30_000
-AUTHOR_PER_S = 50.0  # gossip-wire.md section 6: per author 50/s, burst 200
+MAX_AGE_MS = 120_000  # an older message may be a replay
+MAX_AHEAD_MS = 30_000  # tolerance for clocks that differ
+AUTHOR_PER_S = 50.0  # messages accepted of each author
 AUTHOR_BURST = 200.0
-OWN_BURST = 100.0  # of our own: half of what receivers allow, as what was delayed may arrive together
-MAX_WAIT_S = 90.0  # unsent: leaves 30 s for the way, repairs and clocks that differ
-MAX_AUTHORS = 10_000  # with a rate of their own, least recently heard forgotten first
+OWN_BURST = 100.0  # half of what receivers accept, because delayed messages may arrive together
+MAX_WAIT_S = 90.0  # longest wait in a queue: leaves 30 s for transport, repairs and clocks that differ
+MAX_AUTHORS = 10_000  # authors with a token bucket; the least recently heard one is evicted
 
 
 class Mode(StrEnum):
     """How a topic treats signed envelopes."""
 
-    RAW = "raw"  # bytes as they are
-    AUTO = "auto"  # publish raw; verify and unwrap what is signed
-    SIGNED = "signed"  # publish signed; deliver and pass on nothing else
+    RAW = "raw"  # publish and deliver bytes unchanged
+    AUTO = "auto"  # publish unsigned; verify and unwrap signed messages
+    SIGNED = "signed"  # publish signed; deliver and forward only signed messages
 
 
 class Flaw(StrEnum):
-    """Why a message is not delivered."""
+    """Why a message is rejected."""
 
     UNSIGNED = "unsigned"
     MALFORMED = "malformed"
@@ -44,8 +44,8 @@ class Flaw(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
-    """What the host gets: the payload, and who provably wrote it (None: nobody signed it)."""
+class OpenedEnvelope:
+    """An accepted message: the payload and its verified author, None if it is unsigned."""
 
     payload: bytes
     author: EndpointId | None = None
@@ -54,18 +54,18 @@ class Opened:
 
     @property
     def is_verified(self) -> bool:
-        """Say whether a signature was checked."""
+        """Return whether a signature was checked."""
         return self.author is not None
 
 
 class Envelopes:
-    """Our session's signatures, and the memory that tells replays. One per node; wall time decides on age."""
+    """Signs our messages and detects replays; one per node. Message ages are measured in wall time."""
 
     def __init__(self, secret: SecretKey, rng: Rng, wall_ms: WallMs) -> None:
         self._secret = secret
         self._wall_ms = wall_ms
         first = rng.getrandbits(32)
-        # Messages to the neighbours only count by themselves: nobody else shall see a gap where they were.
+        # Messages for neighbours only have their own session, so that other members see no gap in numbers.
         self._sessions = (first, first ^ 1)
         self._next_seq: dict[tuple[TopicId, int], int] = {}
         self._windows: ReplayWindows[tuple[TopicId, EndpointId, int]] = ReplayWindows()
@@ -79,32 +79,32 @@ class Envelopes:
         }
 
     def seal(self, topic_id: TopicId, payload: bytes, *, neighbors_only: bool = False) -> bytes:
-        """Return the signed content to publish; numbers of a topic and scope rise without gaps."""
+        """Return the signed content to publish; the numbers of each topic and scope rise without gaps."""
         session = self._sessions[neighbors_only]
         seq = self._next_seq.get((topic_id, session), 1)
         self._next_seq[topic_id, session] = seq + 1
         return seal(self._secret, topic_id, payload, ts_ms=self._wall_ms(), session=session, seq=seq)
 
-    def open(self, topic_id: TopicId, mode: Mode, content: bytes, now: float) -> Opened | Flaw:
-        """Judge a message, the cheap questions first; only a flawless envelope is remembered.
+    def open(self, topic_id: TopicId, mode: Mode, content: bytes, now: float) -> OpenedEnvelope | Flaw:
+        """Validate a message, cheap checks first; only valid envelopes are recorded against replays.
 
-        In ``auto`` mode a message that claims to be signed and is not is a flaw as well: passing it on to the
-        host as plain bytes would let anybody imitate an envelope.
+        In ``auto`` mode an invalid envelope is rejected as well: delivering it as plain bytes would let
+        anyone imitate an envelope.
         """
         if mode is Mode.RAW:
-            return Opened(content)
+            return OpenedEnvelope(content)
         try:
             envelope = parse_envelope(content)
         except DecodeError:
             return Flaw.MALFORMED
         if envelope is None:
-            return Flaw.UNSIGNED if mode is Mode.SIGNED else Opened(content)
+            return Flaw.UNSIGNED if mode is Mode.SIGNED else OpenedEnvelope(content)
         key = (topic_id, envelope.author, envelope.session)
         flaw = self._flaw(envelope, topic_id, key, now)
         if flaw:
             return flaw
         self._windows.record(key, envelope.seq)
-        return Opened(envelope.payload, envelope.author, envelope.session, envelope.seq)
+        return OpenedEnvelope(envelope.payload, envelope.author, envelope.session, envelope.seq)
 
     def _flaw(
         self, envelope: Envelope, topic_id: TopicId, key: tuple[TopicId, EndpointId, int], now: float
@@ -119,7 +119,7 @@ class Envelopes:
             return Flaw.REPLAYED
         if not verify_envelope(envelope, topic_id):
             return Flaw.BAD_SIGNATURE
-        # After the signature, although it is cheaper: else forgeries would use up an honest author's rate.
+        # Checked after the signature, although cheaper: forgeries must not use up an honest author's rate.
         return None if self._rate(envelope.author).take(now) else Flaw.TOO_MANY
 
     def _rate(self, author: EndpointId) -> TokenBucket:
@@ -131,5 +131,5 @@ class Envelopes:
 
 
 def overhead_bytes(mode: Mode) -> int:
-    """Return what publishing in this mode adds to a payload."""
+    """Return how many bytes publishing in this mode adds to a payload."""
     return OVERHEAD_BYTES if mode is Mode.SIGNED else 0

@@ -1,6 +1,6 @@
-"""One connection used for gossip: a one-way stream per topic and direction, frames in, frames out, bounded.
+"""One QUIC connection used for gossip, with one unidirectional stream per topic and direction.
 
-Knows streams and frames; what a frame means is the topics service's business (gossip-wire.md section 1).
+It splits streams into frames and bounds what is queued; the meaning of a frame is ``topics.swarm``'s concern.
 """
 
 from __future__ import annotations
@@ -17,60 +17,63 @@ from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.held_payloads import HeldPayload, HeldPayloads
-from kukuri_sidecar.node.topics.intake import Intake
-from kukuri_sidecar.node.topics.publishing import Receipt
+from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receive_rate_limit import ReceiveRateLimit
 from kukuri_sidecar.proto.send_window import SendWindow
 from kukuri_sidecar.wire.gossip_messages import MIN_MAX_MESSAGE_BYTES, FrameReader, stream_header
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_BACKLOG_BYTES = 512 * 1024  # per connection, not yet acknowledged; above it payloads are dropped (M3) ...
-MAX_STREAM_BACKLOG_BYTES = 3 << 20  # ... that and two of the largest messages; net.quic takes no more
-MAX_EARLY_FRAMES = 16_384  # per connection, that wait as their peer is too fast: its credit in payloads
+MAX_BACKLOG_BYTES = 512 * 1024  # unacknowledged, per connection; above it payloads are dropped
+MAX_STREAM_BACKLOG_BYTES = 3 << 20  # limit enforced by QUIC: the above and two of the largest messages
+MAX_EARLY_FRAMES = 16_384  # limit of ``_early``: as many payloads as the peer's flow control credit covers
 BAD_FRAME_CODE = 1
-CLOSE_GOODBYE = "close from disconnect"  # the reason text a Rust node uses; code 0
+CLOSE_GOODBYE = "close from disconnect"  # the reason text of a Rust node; code 0
 
 
 @dataclass
 class Traffic:
-    """Bytes in the streams of all links, since the start."""
+    """Bytes sent and received in the streams of all links since the start."""
 
     bytes_in: int = 0
     bytes_out: int = 0
 
 
 class LinkOwner(Protocol):
-    """What a link tells the topics service."""
+    """Callbacks of a link."""
 
     traffic: Traffic
 
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
-        """Take message bodies of one topic, in order."""
+        """Handle message bodies of one topic, in order."""
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Call ``link.return_credit`` after ``wait_s``: the peer is too fast."""
+        """Call ``link.return_credit`` after ``wait_s``, because the peer exceeds its rate."""
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """Forget an earlier ``hold_credit``."""
+        """Cancel an earlier ``hold_credit``."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Messages of others waited in vain and will not go."""
+        """Handle forwarded payloads that were dropped after waiting too long."""
 
     def await_turn(self, link: GossipLink) -> None:
-        """Call ``link.release`` when our own cap lets somebody send again."""
+        """Call ``link.release`` when the upload cap allows the link to send."""
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """The peer ended its last stream; without a goodbye its send half may be dead (defect U1)."""
+        """Handle the end of the peer's last stream; ``is_polite``: the peer sent a Disconnect before.
+
+        Otherwise the send half of a Rust peer may be dead: an oversize message ends it.
+        """
 
     def link_progressed(self, link: GossipLink) -> None:
-        """Acknowledgements arrived."""
+        """Handle new acknowledgements."""
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """The connection is gone; exactly once."""
+        """Handle the end of the connection; called exactly once."""
 
 
 @dataclass
 class Haste:
-    """Frames that a peer sent since ``since`` while it was too fast, without payloads of others."""
+    """Frames that a peer sent since ``since`` while above its rate, without forwarded payloads."""
 
     since: float = -inf
     frames: int = 0
@@ -90,7 +93,7 @@ class _Batch:
 
 
 class _Portion(NamedTuple):
-    """Some frames of a stream; the last ones of what came together carry its size, and the stream's end."""
+    """Some frames of a stream; the last portion of a read also has the read's size and the stream's end."""
 
     stream_id: int
     topic_id: TopicId | None
@@ -100,50 +103,50 @@ class _Portion(NamedTuple):
 
 
 class GossipLink:
-    """The ConnectionUser of gossip connections. Everything runs on the loop and never blocks."""
+    """User of a gossip connection. Runs on the event loop and never blocks."""
 
     def __init__(
         self,
         connection: Connection,
         owner: LinkOwner,
         max_message_bytes: Callable[[TopicId], int],
-        intake: Intake,
+        intake: ReceiveRateLimit,
         bandwidth: Bandwidth,
     ) -> None:
         self.connection = connection
         self.peer: EndpointId = connection.peer
-        self.is_finishing = False  # our streams are ended; the connection closes when that is acknowledged
+        self.is_finishing = False  # our streams have ended; once that is acknowledged the connection closes
         self.slow_since: float | None = None
-        self.heard_at = anyio.current_time()  # the last time that anything came
-        self.is_too_fast = False  # what was just read was above its rate; whatever comes now ...
-        self._early: deque[_Portion] = deque()  # ... waits here
+        self.heard_at = anyio.current_time()  # when data last arrived
+        self.is_too_fast = False  # the last portion exceeded the peer's rate: later ones wait in ``_early``
+        self._early: deque[_Portion] = deque()
         self.early_frames = 0
-        self._has_left = False  # the peer closed the connection while something waited
+        self._has_left = False  # the peer closed the connection while frames were buffered
         self.haste = Haste()
         self.dropped = 0
-        self.has_said_hello = False  # our capabilities were told on this connection ...
-        self.has_heard_hello = False  # ... and the peer's: it is a sidecar ...
-        self.takes_copies = False  # ... that takes small payloads where an announcement would do
+        self.has_said_hello = False  # we sent our capabilities on this connection
+        self.has_heard_hello = False  # the peer sent its capabilities: it is a sidecar
+        self.takes_copies = False  # the peer accepts small payloads instead of announcements
         self._owner = owner
         self._max_message_bytes = max_message_bytes
         self.intake = intake
         self.held = HeldPayloads(bandwidth.counters)
         self._bandwidth = bandwidth
         self._window = SendWindow()
-        self._watched: tuple[int, int] | None = None  # stream and offset of the write that it judges by
+        self._watched: tuple[int, int] | None = None  # stream and offset of the write that is measured
         self._readers: dict[int, FrameReader] = {}
         self._goodbyes: set[int] = (
             set()
-        )  # streams on which the peer said Disconnect; only membership is asked
+        )  # streams on which the peer sent Disconnect; never iterated, so the order does not matter
         self._outgoing: dict[TopicId, _Outgoing] = {}
         self._batches: dict[TopicId, _Batch] = {}
         self._unacked: list[
             tuple[int, int, Receipt]
-        ] = []  # (stream, offset that must be acknowledged, for whom)
-        self._max_backlog_bytes = MAX_BACKLOG_BYTES  # and one message of the topic with the largest ones
-        self._backlog_bytes = 0  # when the first frame of the next flush was queued; from then on:
+        ] = []  # (stream, offset that must be acknowledged, receipt)
+        self._max_backlog_bytes = MAX_BACKLOG_BYTES  # plus the largest message size of any topic
+        self._backlog_bytes = 0  # set by ``_look`` when the first frame after a flush is queued
         self._room_bytes = MAX_BACKLOG_BYTES  # what may still be queued
-        self._window_bytes: float = inf  # what of it may be written at once
+        self._window_bytes: float = inf  # what may still be written at once
         self._reading: int | None = None
 
     # --- out -------------------------------------------------------------------------------------------
@@ -158,10 +161,10 @@ class GossipLink:
         is_last: bool,
         receipts: Sequence[Receipt],
     ) -> None:
-        """Take one frame for the next ``flush``.
+        """Queue one frame for the next ``flush``.
 
-        Payloads wait while the peer or our cap takes no more, so that everything else overtakes them, those
-        of others behind our own; they are dropped while the peer does not read.
+        While the peer or our upload cap accepts no more, payloads wait, our own before forwarded ones, and
+        all other frames overtake them. While the peer does not read, payloads are dropped.
         """
         if not self._batches:
             self._look()
@@ -181,7 +184,7 @@ class GossipLink:
         self._put(topic_id, frame, receipts, is_last=is_last)
 
     def release(self, now: float, most: float = inf) -> int:
-        """Write up to ``most`` payloads that waited, as far as there is room now; return how many."""
+        """Write up to ``most`` waiting payloads, as far as there is room; return their number."""
         released = 0
         if not self._batches:
             self._look()
@@ -203,7 +206,11 @@ class GossipLink:
         return released
 
     def flush(self, now: float) -> None:
-        """Write what was queued: one write per topic, the header together with the first frame (rule 1)."""
+        """Write the queued frames, with one write per topic.
+
+        A stream's header and first frame share a write: a Rust node that waits for a header reads no other
+        stream.
+        """
         window = self._window
         if now >= window.late_at:
             window.hold()
@@ -216,7 +223,7 @@ class GossipLink:
                 window.wrote(size, self._backlog_bytes, now)
         if not batches and not self.held.size:
             return
-        if self._room_bytes >= 0:  # there was room for all of it
+        if self._room_bytes >= 0:  # all frames had room
             self.slow_since = None
         else:
             self._judge_speed(now)
@@ -242,7 +249,7 @@ class GossipLink:
 
     @property
     def is_behind(self) -> bool:
-        """Say whether the host should send less: there is no room for more, or its messages wait too long."""
+        """Return whether the host should send less: the queue is full, or its messages wait too long."""
         if self.slow_since is not None or (self._batches and self._room_bytes < 0):
             return True
         if not self.held.size:
@@ -269,12 +276,12 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """We leave the topic: what the host has said there goes before the goodbye."""
+        """Write the host's waiting messages of a topic that we leave, before the Disconnect."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
     def _write(self, topic_id: TopicId, batch: _Batch) -> tuple[_Outgoing, int] | None:
-        """Return the stream and how many bytes were written, None when the batch was dropped."""
+        """Write a batch; return the stream and the number of bytes, None when the batch was dropped."""
         data = b"".join(batch.frames)
         outgoing = self._outgoing.get(topic_id)
         try:
@@ -282,7 +289,7 @@ class GossipLink:
                 outgoing = _Outgoing(self.connection.open_uni())
                 data = stream_header(topic_id) + data
             self.connection.send(outgoing.stream_id, data, end=batch.is_last)
-        except LimitReached:  # of streams, or of what a peer leaves unread
+        except LimitReached:  # too many streams, or too much that the peer has not read
             self.dropped += len(batch.frames)
             return None
         outgoing.written += len(data)
@@ -308,7 +315,7 @@ class GossipLink:
     # --- in --------------------------------------------------------------------------------------------
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Cut ``data`` into frames and hand them over, some now and some later if the peer is too fast."""
+        """Split ``data`` into frames and pass them on, or buffer them if the peer exceeds its rate."""
         self.heard_at = now = anyio.current_time()
         self._owner.traffic.bytes_in += len(data)
         reader = self._readers.get(stream_id)
@@ -324,7 +331,7 @@ class GossipLink:
             bodies = bodies[most:]
         self._take(_Portion(stream_id, reader.topic_id, bodies, len(data), end), now)
         if reader.failure:
-            # Stopping only the stream would cost a Rust peer its whole send half (U7): start over instead.
+            # STOP_SENDING for the stream would end the whole send half of a Rust peer: close the connection.
             connection.close(BAD_FRAME_CODE, f"bad frame: {reader.failure.reason}")
 
     def _take(self, portion: _Portion, now: float) -> None:
@@ -342,11 +349,11 @@ class GossipLink:
         self._hand_over(portion, now)
 
     def _hand_over(self, portion: _Portion, now: float) -> None:
-        """Give frames to the owner; their credit returns at once unless they are too many."""
+        """Pass frames to the owner; their flow control credit returns at once unless there are too many."""
         stream_id, topic_id, bodies, size, end = portion
         cap_s = self._bandwidth.down_wait_s(now)
         wait_s = self.intake.take(now, stream_id, len(bodies), size, cap_s)
-        self.is_too_fast = wait_s > cap_s  # a cap of ours is nobody's fault
+        self.is_too_fast = wait_s > cap_s  # waiting for our own cap is not the peer's fault
         if wait_s:
             self._owner.hold_credit(self, wait_s)
         else:
@@ -359,8 +366,8 @@ class GossipLink:
             self._ended(stream_id)
 
     def return_credit(self, now: float) -> None:
-        """Read what came too early, and let the peer go on, as far as its rate allows."""
-        if self._has_left:  # one portion per loop pass: a goodbye must not make everybody else wait
+        """Process buffered frames and return flow control credit, as far as the peer's rate allows."""
+        if self._has_left:  # one portion per loop pass, so that other peers do not wait for all of them
             self._take_early(now)
             self._owner.cancel_credit(self)
             if self._early:
@@ -378,18 +385,18 @@ class GossipLink:
             self._take_early(now)
 
     def note_goodbye(self) -> None:
-        """The frame being handed over is a Disconnect: the end of its stream is polite."""
+        """Record that the current frame is a Disconnect, so that the end of its stream is expected."""
         if self._reading is not None:
             self._goodbyes.add(self._reading)
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Forget a stream that the peer abandoned."""
+        """Forget a stream that the peer has reset."""
         self._early = deque(portion for portion in self._early if portion.stream_id != stream_id)
         self.early_frames = sum(len(portion.bodies) for portion in self._early)
         self._ended(stream_id)
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Open a fresh stream for the topic with its next message: the peer reads this one no more (U7)."""
+        """Forget the stream, which the peer no longer reads; the topic's next message opens another one."""
         if self._watched is not None and self._watched[0] == stream_id:
             self._watched = None
             self._window.forget()
@@ -399,10 +406,10 @@ class GossipLink:
                 return
 
     def progressed(self, connection: Connection) -> None:
-        """Settle receipts whose bytes are acknowledged, and let go on what waits for room."""
+        """Settle receipts whose bytes are acknowledged, and send payloads that waited for room."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # A stream that ended long ago may be forgotten: with nothing on its way all has arrived.
+            # QUIC may have forgotten a stream that ended long ago; an empty backlog shows that all arrived.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)
@@ -422,7 +429,7 @@ class GossipLink:
         self._owner.link_progressed(self)
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Tell the owner; then read the rest, for a peer that said goodbye knows that it arrived."""
+        """Notify the owner, then process the buffered frames, which the peer has seen acknowledged."""
         self._owner.link_closed(self, reason)
         if self._early and reason.by_peer:
             self._has_left = True
@@ -430,7 +437,7 @@ class GossipLink:
 
     @property
     def has_incoming(self) -> bool:
-        """Say whether the peer has any stream open towards us."""
+        """Return whether the peer has any open stream to us."""
         return bool(self._readers or self._early)
 
     def _ended(self, stream_id: int) -> None:

@@ -1,4 +1,4 @@
-"""What the host is told of a topic."""
+"""What ``topic.list`` reports of a topic."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.events import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.topic import Topic
+from kukuri_sidecar.node.topics.topic import JoinedTopic
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
 @dataclass(frozen=True, slots=True)
 class TopicInfo:
-    """One row of ``topic.list``; instants are Unix milliseconds."""
+    """One row of ``topic.list``; times are Unix milliseconds."""
 
     topic_id: TopicId
     name: str | None
@@ -36,7 +36,7 @@ class TopicInfo:
 
 
 def describe(
-    topic: Topic,
+    topic: JoinedTopic,
     *,
     is_paused: bool,
     paths: set[str],
@@ -45,7 +45,7 @@ def describe(
     instants: Instants,
     now: float,
 ) -> TopicInfo:
-    """Return the topic's row. ``paths``: to its neighbours; ``bootstrap``: whom the host has named."""
+    """Return the topic's row. ``paths``: of its neighbours; ``bootstrap``: peers that the host named."""
     supervisor = topic.join
     return TopicInfo(
         topic_id=topic.topic_id,

@@ -1,6 +1,6 @@
-"""When to try whom until a topic has a neighbour.
+"""Schedule of join attempts: which candidates to ask, and when, until a topic has a neighbour.
 
-Decides only; the topics service dials and tells the gossip core.
+It only decides; ``topics.topics`` passes the decisions on to the gossip core.
 """
 
 from __future__ import annotations
@@ -14,24 +14,24 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, sample
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_CANDIDATES = 128  # per topic: 64 bootstrap peers of the host and as many met on the way
-CANDIDATES_PER_ATTEMPT = 4  # kukuri's warm-up rule (requirements.md L5)
-ATTEMPT_TIMEOUT_S = 5.0  # a Rust node that is not in the topic leaves a Join without any answer
+MAX_CANDIDATES = 128  # per topic: 64 bootstrap peers of the host and as many found later
+CANDIDATES_PER_ATTEMPT = 4  # as in the kukuri app
+ATTEMPT_TIMEOUT_S = 5.0  # a Rust node that is not in the topic never answers a Join
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 64.0
-HURRY_PER_S = 1.0  # our guess: how often news or losses, which strangers can cause, are answered at once ...
-HURRY_BURST = 4.0  # ... and in a row
+HURRY_PER_S = 1.0  # rate of immediate attempts after news or losses, because other peers can cause them
+HURRY_BURST = 4.0  # immediate attempts in a row
 
 
 class JoinSupervisor:
-    """One topic's way to its first neighbour, again and again. Times are monotonic seconds.
+    """Decides when to send a Join to which candidates, until a topic has a neighbour.
 
     ``state`` is what was observed: ``joined`` while a neighbour is up, ``joining`` during the first attempt,
-    otherwise ``isolated``. ``deadline`` is when ``on_deadline`` wants to run.
+    otherwise ``isolated``. ``on_deadline`` must be called at ``deadline``. Times are monotonic seconds.
 
-    Attempts follow a schedule of their own: some candidates are asked, after 5 s or when all of them turned
-    out unreachable the attempt has failed, then comes a pause that doubles. News are asked besides and never
-    move the schedule: whoever invents candidates can neither hold up the others nor make us ask faster.
+    A scheduled attempt asks some candidates. It fails after 5 s, or earlier when all of them are unreachable;
+    a pause follows that doubles with each failure. New candidates are asked in addition and never change the
+    schedule, so a peer that invents candidates can neither delay the others nor make us ask faster.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -39,36 +39,37 @@ class JoinSupervisor:
         self._rng = rng
         self._candidates: OrderedSet[EndpointId] = OrderedSet()
         self._named: OrderedSet[EndpointId] = OrderedSet()  # the candidates that the host named
-        self._news: OrderedSet[EndpointId] = OrderedSet()  # candidates to ask at once
-        self._asked: OrderedSet[EndpointId] = OrderedSet()  # of the attempt under way, not yet failed
+        self._news: OrderedSet[EndpointId] = OrderedSet()  # new candidates to ask at once
+        self._asked: OrderedSet[EndpointId] = OrderedSet()  # in the current attempt, and not yet failed
         self._failures = 0
         self._is_trying = False
-        self._until = -inf  # the end of the attempt under way, or of the pause; the first is due at once
+        self._until = -inf  # end of the current attempt or pause; the first attempt is due at once
         self._news_at = inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
-        self.attempts = 0  # of the schedule, even when nobody was known, and for news
+        self.attempts = 0  # scheduled ones, even without candidates, and those for new candidates
         self.state = TopicState.JOINING
 
     @property
     def candidates(self) -> tuple[EndpointId, ...]:
-        """Everybody worth a try, the longest known first."""
+        """All candidates, the longest known first."""
         return tuple(self._candidates)
 
     @property
     def deadline(self) -> float:
-        """When ``on_deadline`` wants to run; ``inf`` while joined."""
+        """When ``on_deadline`` must be called; ``inf`` while joined."""
         return inf if self.neighbors else min(self._until, self._news_at)
 
     @property
     def next_attempt(self) -> float | None:
-        """Monotonic time of the next attempt; None while joined or while one is under way."""
+        """Monotonic time of the next attempt; None while joined or during an attempt."""
         return None if self.neighbors or self._is_trying else self.deadline
 
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
-        """Take new candidates and return those that were unknown; an isolated topic tries them at once.
+        """Add candidates and return those that were unknown; an isolated topic asks them at once.
 
-        Whom the host names is news every time, and forgotten last: strangers must not push out the way back.
+        Candidates that the host names are asked again each time and evicted last, so that other peers cannot
+        displace them.
         """
         had_none = not self._candidates
         fresh = []
@@ -88,12 +89,12 @@ class JoinSupervisor:
         if self._news:
             self._news_at = min(self._news_at, now + self._hurry.wait_s(now))
         if had_none and self._candidates and self.state is TopicState.ISOLATED:
-            self._failures = 0  # there was nobody to fail
+            self._failures = 0  # earlier attempts failed only for lack of candidates
             self._until = now
         return [candidate for candidate in fresh if candidate in self._candidates]
 
     def neighbor_up(self, peer: EndpointId) -> None:
-        """Note a neighbour; it is remembered as a candidate for worse times."""
+        """Record a neighbour; it stays a candidate for when the topic is isolated again."""
         self.neighbors.add(peer)
         self._candidates.discard(peer)  # move to the end: the most recently met are kept longest
         self._make_room()
@@ -105,7 +106,7 @@ class JoinSupervisor:
         self.state = TopicState.JOINED
 
     def neighbor_down(self, peer: EndpointId, now: float) -> None:
-        """Note a lost neighbour; without any left the search begins at once."""
+        """Record the loss of a neighbour; after the last one the search starts at once."""
         self.neighbors.discard(peer)
         if not self.neighbors and self.state is TopicState.JOINED:
             self.state = TopicState.ISOLATED
@@ -113,27 +114,27 @@ class JoinSupervisor:
             self._hurry.take(now)
 
     def network_changed(self, now: float) -> None:
-        """What failed may work now: an isolated topic begins its schedule anew, at once."""
+        """Restart the schedule of an isolated topic, because failed candidates may be reachable now."""
         if not self.neighbors:
             self._failures = 0
             self._is_trying = False
             self._until = now
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
-        """Note that a dial failed: when nobody else is left to answer, the attempt is over."""
+        """Record a failed dial; the attempt ends when no candidate is left that could answer."""
         if self._is_trying and peer in self._asked:
             self._asked.discard(peer)
             if not self._asked:
                 self._until = now
 
     def dismiss(self, peer: EndpointId) -> None:
-        """Forget somebody who was asked on a mere guess and did not join; not whom the host named."""
+        """Forget a candidate that was asked on a guess and did not join, unless the host named it."""
         if peer not in self.neighbors and peer not in self._named:
             for group in (self._candidates, self._news, self._asked):
                 group.discard(peer)
 
     def on_deadline(self, now: float) -> list[EndpointId]:
-        """Return whom to send a Join now; empty when an attempt just failed or nobody is known."""
+        """Return the candidates to send a Join to; empty when an attempt just failed or none is known."""
         if now < self.deadline:
             return []
         is_due = now >= self._until
@@ -154,7 +155,7 @@ class JoinSupervisor:
         return chosen
 
     def _take_news(self, now: float) -> list[EndpointId]:
-        """Return whom to ask of the news, the host's first; the others wait for the schedule."""
+        """Return the new candidates to ask, the host's first; the others wait for the schedule."""
         self._hurry.take(now)
         named = [candidate for candidate in self._news if candidate in self._named]
         others = [candidate for candidate in self._news if candidate not in self._named]
@@ -171,7 +172,7 @@ class JoinSupervisor:
         self._until = now + backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RETRY_MAX_S)
 
     def _make_room(self) -> None:
-        """Forget the longest known stranger, else whom the host named, else a neighbour."""
+        """Evict the longest known candidate: of other sources, else of the host, else a neighbour."""
         if len(self._candidates) < MAX_CANDIDATES:
             return
         for keep in (self.neighbors | self._named, self.neighbors, ()):

@@ -1,6 +1,7 @@
-"""Notices links that look alive and are not, and peers that read nothing any more.
+"""Detects broken connections that look alive, and peers that stopped reading.
 
-Closes their connections and asks their peers anew: they live, a new connection heals them.
+It closes them and sends the peer another Join: the peer itself is alive, and a new connection repairs the
+link.
 """
 
 from __future__ import annotations
@@ -10,65 +11,66 @@ from typing import Protocol
 
 import anyio
 
-from kukuri_sidecar.node.agenda import Agenda
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MUTE_TIMEOUT_S = 2.0  # rule 3 of gossip-wire.md section 1
-SILENCE_S = 10.0  # a neighbour that says nothing for so long is asked for a sign of life ...
-ANSWER_S = 5.0  # ... and has so long to give it: as soon as the death of a process is noticed
-AGAIN_S = 0.5  # until it has noticed that we closed
-SLOW_TIMEOUT_S = 30.0  # a peer that reads nothing for so long is closed (trust.md M3)
+MUTE_TIMEOUT_S = 2.0  # time for a peer that has ended all its streams to open another one
+SILENCE_S = 10.0  # a neighbour that was silent for so long is asked for an answer
+ANSWER_S = 5.0  # time for that answer: 15 s in all, as ``proto.quic`` waits for a dead peer
+AGAIN_S = 0.5  # pause before the new Join: the peer must have noticed that we closed the connection
+SLOW_TIMEOUT_S = 30.0  # a peer that reads nothing for so long is disconnected
 
 
 class Neighborhood(Protocol):
-    """What the watch asks of the swarm."""
+    """What the watch needs of the swarm."""
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
 
-    def ask_for_word(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Send a neighbour something that everybody answers."""
+    def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
+        """Send a neighbour a message that every node answers."""
 
     def join_again(self, peer: EndpointId, topics: list[TopicId]) -> None:
-        """Ask the peer to let us in again, in those of ``topics`` that we have not left."""
+        """Send the peer a Join for each of ``topics`` that we have not left."""
 
 
 class LinkWatch:
-    """Appointments about the links of one node; a link that is gone has none."""
+    """Timers for the links of one node; a closed link has none."""
 
-    def __init__(self, links: Links, agenda: Agenda, swarm: Neighborhood) -> None:
+    def __init__(self, links: Links, timer_queue: TimerQueue, swarm: Neighborhood) -> None:
         self._links = links
-        self._agenda = agenda
+        self._timer_queue = timer_queue
         self._swarm = swarm
 
     def quiet(self, link: GossipLink) -> None:
-        """The peer ended its streams: close a spare that nobody uses, and an only link that stays mute.
+        """Close a link whose peer has ended its streams, if it is a spare or the peer opens no other stream.
 
-        A Rust node writes on the newest connection, but never ends its streams on the old one.
+        A Rust node sends on the newest connection, but never ends its streams on the old one.
         """
 
         def judge(now: float) -> None:
             is_outdated = self._links.is_outdated(link)
             if is_outdated and now < link.heard_at + MUTE_TIMEOUT_S:
-                self.quiet(link)  # something was still on its way
+                self.quiet(link)  # data is still arriving
                 return
             if link.has_incoming and not is_outdated:
                 return
             if self._links.is_spare(link):
                 link.connection.close(0, "superseded")
-            elif not self._links.spares(link.peer):  # else it sends on another one
+            elif not self._links.spares(link.peer):  # else the peer sends on a spare
                 self._start_over(link.peer, "send half lost")
 
-        self._agenda.set(("quiet", link), anyio.current_time() + MUTE_TIMEOUT_S, judge)
+        self._timer_queue.set(("quiet", link), anyio.current_time() + MUTE_TIMEOUT_S, judge)
 
-    def await_word(self, peer: EndpointId, since: float) -> None:
-        """Ask a neighbour that has been silent since then whether it still speaks; start over if not.
+    def probe_when_silent(self, peer: EndpointId, since: float) -> None:
+        """Probe a neighbour that stays silent after ``since``, and reconnect if it does not answer.
 
-        A Rust node whose send half died of an oversize message (U1) keeps its streams open and acknowledges
-        what we write: nothing but its silence tells. Every node answers a Shuffle that ends with it. Sidecars
-        have no such defect and are left in peace.
+        The send half of a Rust node dies when it tries to send an oversize message. The node then keeps its
+        streams open and still acknowledges our data, so only its silence shows the defect. The probe is a
+        Shuffle that ends at the peer, which every node answers. Sidecars do not have this defect and are not
+        probed.
         """
 
         def ask(now: float) -> None:
@@ -76,23 +78,23 @@ class LinkWatch:
                 return
             heard = self._heard_at(peer)
             if now < heard + SILENCE_S:
-                self.await_word(peer, heard)
+                self.probe_when_silent(peer, heard)
             elif topics := self._swarm.topics_with(peer):
-                self._swarm.ask_for_word(peer, topics[0])
-                self._agenda.set(("silence", peer), now + ANSWER_S, lambda now: judge(now, heard))
+                self._swarm.send_probe(peer, topics[0])
+                self._timer_queue.set(("silence", peer), now + ANSWER_S, lambda now: judge(now, heard))
             else:
-                self.await_word(peer, now)
+                self.probe_when_silent(peer, now)
 
         def judge(now: float, heard: float) -> None:
             if self._heard_at(peer) > heard:
-                self.await_word(peer, now)
+                self.probe_when_silent(peer, now)
             else:
                 self._start_over(peer, "no sign of life")
 
-        self._agenda.set(("silence", peer), since + SILENCE_S, ask)
+        self._timer_queue.set(("silence", peer), since + SILENCE_S, ask)
 
     def slow(self, link: GossipLink, since: float) -> None:
-        """The peer has taken nothing since then: close the link unless it goes on in time."""
+        """Close the link unless the peer, which has read nothing since ``since``, continues in time."""
 
         def judge(now: float) -> None:
             if link.slow_since is None:
@@ -102,21 +104,21 @@ class LinkWatch:
             else:
                 self.slow(link, link.slow_since)
 
-        self._agenda.set(("slow", link), since + SLOW_TIMEOUT_S, judge)
+        self._timer_queue.set(("slow", link), since + SLOW_TIMEOUT_S, judge)
 
     def closed(self, link: GossipLink) -> None:
-        """Watch a link no more that ``links`` has forgotten."""
-        self._agenda.cancel(("quiet", link))
-        self._agenda.cancel(("slow", link))
+        """Cancel the timers of a link that ``links`` has removed."""
+        self._timer_queue.cancel(("quiet", link))
+        self._timer_queue.cancel(("slow", link))
         if not self._links.of(link.peer):
-            self._agenda.cancel(("silence", link.peer))
+            self._timer_queue.cancel(("silence", link.peer))
 
     def _start_over(self, peer: EndpointId, why: str) -> None:
         topics = self._swarm.topics_with(peer)
         for link in self._links.of(peer):
             link.connection.close(0, why)
         at = anyio.current_time() + AGAIN_S
-        self._agenda.set(("again", peer), at, lambda _: self._swarm.join_again(peer, topics))
+        self._timer_queue.set(("again", peer), at, lambda _: self._swarm.join_again(peer, topics))
 
     def _heard_at(self, peer: EndpointId) -> float:
         return max((link.heard_at for link in self._links.of(peer)), default=-inf)

@@ -1,8 +1,8 @@
-"""The gossip connections of each peer: one is written, the others are only read until they are closed.
+"""The gossip connections of each peer: one is used for sending, the others are only read until they close.
 
-A new connection usually means that the peer has lost the old one, so the newest is written. Two peers that
-dial each other at the same time are the exception: they would choose different ones (defect #1376 of kukuri),
-so both take the connection that the lesser endpoint id dialled.
+A new connection usually means that the peer has lost the old one, so the newest is used for sending. When two
+peers dial each other at the same time this rule would make them choose different connections; both then use
+the one that the lower endpoint id dialled.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from __future__ import annotations
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.wire.ids import EndpointId
 
-SIMULTANEOUS_S = 5.0  # D2: a handshake may take so long, so dials that began together end within it
+SIMULTANEOUS_S = 5.0  # the handshake timeout: simultaneous dials end within it
 
 
 class Links:
-    """All links of one node. Closes nothing."""
+    """All links of one node. It does not close any."""
 
     def __init__(self, own_id: EndpointId) -> None:
         self._own_id = own_id
@@ -23,7 +23,7 @@ class Links:
 
     @property
     def peers(self) -> tuple[EndpointId, ...]:
-        """Everybody with a link."""
+        """Peers with a link."""
         return tuple(self._written)
 
     @property
@@ -45,16 +45,16 @@ class Links:
         return (*([written] if written else ()), *self.spares(peer))
 
     def is_spare(self, link: GossipLink) -> bool:
-        """Say whether the link is only read."""
+        """Return whether the link is only read."""
         return link in self._spares.get(link.peer, ())
 
     def is_outdated(self, link: GossipLink) -> bool:
-        """Say whether a spare is so much older than the written link that no peer writes on it any more."""
+        """Return whether a spare is so much older than the sending link that its peer no longer uses it."""
         written = self._written.get(link.peer)
         return self.is_spare(link) and written is not None and _is_later(written, link)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Take a new link; return the one that became a spare by it, perhaps the new one itself."""
+        """Add a new link; return the one that became a spare by it, perhaps the new one itself."""
         older = self._written.get(link.peer)
         if older is None:
             self._written[link.peer] = link
@@ -65,7 +65,7 @@ class Links:
         return loser
 
     def remove(self, link: GossipLink) -> bool:
-        """Forget a closed link; say whether it was written. Then the newest open spare takes its place."""
+        """Remove a closed link; return whether it was used for sending. The newest spare replaces it then."""
         spares = self._spares.get(link.peer, [])
         if link in spares:
             spares.remove(link)

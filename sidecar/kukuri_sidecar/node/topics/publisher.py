@@ -1,4 +1,4 @@
-"""What the host says: checked, signed where a topic wants it, handed to neighbours or kept for the first."""
+"""Publishes the host's messages: checks limits, signs if the topic requires it, then sends or queues them."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from kukuri_sidecar.errors import MessageTooLarge, NoNeighbors, RateLimited
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.envelopes import AUTHOR_PER_S, MAX_WAIT_S, OWN_BURST, Envelopes, Mode
-from kukuri_sidecar.node.topics.publishing import QueuedMessage, Receipts
+from kukuri_sidecar.node.topics.publish_queue import QueuedMessage, Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
-from kukuri_sidecar.node.topics.topic import Counters, Topic
+from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
-BEHIND_RETRY_MS = 100  # our guess: a few round trips
+BEHIND_RETRY_MS = 100  # a few round trips
 
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """``accepted``: handed to ``neighbors`` > 0 neighbours. ``queued``: waits for the first one."""
+    """Result: ``accepted`` by ``neighbors`` > 0 neighbours, or ``queued`` until there is one."""
 
     message_id: MessageId
     state: Literal["accepted", "queued"]
@@ -32,14 +32,14 @@ class Published:
 
 
 class Publisher:
-    """Of all topics. Everything is called on the loop and answers at once."""
+    """Publishes in all topics. Call it on the event loop; it never waits."""
 
     def __init__(
         self,
         config: Config,
         swarm: Swarm,
         receipts: Receipts,
-        counters: Counters,
+        counters: TopicTotals,
         envelopes: Envelopes,
         instants: Instants,
     ) -> None:
@@ -52,12 +52,12 @@ class Publisher:
         self._sign_rate = TokenBucket(AUTHOR_PER_S, OWN_BURST)  # over all signed topics, as receivers count
 
     def configure(self, config: Config) -> None:
-        """Go by another configuration from now on; the burst begins anew."""
+        """Apply a changed configuration; the burst allowance is full again."""
         self._rate = _publish_rate(config)
 
     def publish(
         self,
-        topic: Topic,
+        topic: JoinedTopic,
         payload: bytes,
         *,
         neighbors_only: bool,
@@ -65,7 +65,7 @@ class Publisher:
         queue_ttl_s: float,
         confirm: bool,
     ) -> Published:
-        """Do what ``Topics.publish`` promises."""
+        """Publish a message as ``Topics.publish`` specifies."""
         now = anyio.current_time()
         is_signed = topic.mode is Mode.SIGNED
         self._check_size(topic, payload)
@@ -84,14 +84,14 @@ class Publisher:
         elif confirm:
             self._receipts.require_room()
         self._check_rate(is_signed, now)
-        # From here on nothing is refused: a number that is taken is sent, receivers see no gap.
+        # Nothing may fail from here on: receivers would see a gap if a sequence number was not sent.
         content = payload
         if is_signed:
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
         name = message_id(content)
         if topic.join.neighbors:
             if topic.queue:
-                self.send_queue(topic, now)  # what waited goes first
+                self.send_queue(topic, now)  # older messages first
             if confirm:
                 self._receipts.open(topic.topic_id, name)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
@@ -100,13 +100,13 @@ class Publisher:
         topic.queue.add(QueuedMessage(name, content, neighbors_only, now + wait_s))
         return Published(name, "queued", 0)
 
-    def send_queue(self, topic: Topic, now: float) -> None:
-        """Hand out what waited for a first neighbour."""
+    def send_queue(self, topic: JoinedTopic, now: float) -> None:
+        """Send the messages that waited for a first neighbour."""
         for message in topic.queue.take_all(now):
             self._receipts.open(topic.topic_id, message.message_id, promised=True)
             self._broadcast(topic, message.message_id, message.content, neighbors_only=message.neighbors_only)
 
-    def _check_size(self, topic: Topic, payload: bytes) -> None:
+    def _check_size(self, topic: JoinedTopic, payload: bytes) -> None:
         limit = topic.max_payload_bytes
         if len(payload) > limit:
             raise MessageTooLarge(
@@ -123,7 +123,9 @@ class Publisher:
         for rate in rates:
             rate.take(now)
 
-    def _broadcast(self, topic: Topic, name: MessageId, content: bytes, *, neighbors_only: bool) -> None:
+    def _broadcast(
+        self, topic: JoinedTopic, name: MessageId, content: bytes, *, neighbors_only: bool
+    ) -> None:
         topic.messages_out += 1
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
 

@@ -1,6 +1,6 @@
-"""Drives the gossip core: frames of all links in, frames to links out, connections asked for and let go.
+"""Driver of the gossip core: feeds it received frames, sends its frames, opens and closes connections for it.
 
-Knows nothing of hosts, payload formats or join policy; its owner hears of neighbours and deliveries.
+It knows nothing of hosts, payload formats or join policy; its owner is told of neighbours and deliveries.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from typing import Protocol
 import anyio
 
 from kukuri_sidecar.errors import DecodeError, SidecarError
-from kukuri_sidecar.net.alarm import SLACK_S
+from kukuri_sidecar.net.movable_timer import SLACK_S
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
-from kukuri_sidecar.node.agenda import Agenda
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.reputation import Reputation
-from kukuri_sidecar.node.peers.service import Peers
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.gossip_link import (
     CLOSE_GOODBYE,
@@ -31,11 +31,11 @@ from kukuri_sidecar.node.topics.gossip_link import (
     Traffic,
 )
 from kukuri_sidecar.node.topics.held_payloads import HeldCounters, HeldPayload
-from kukuri_sidecar.node.topics.intake import PORTION_S, Intake
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.links import Links
-from kukuri_sidecar.node.topics.publishing import Receipt
-from kukuri_sidecar.node.topics.turns import Turns
+from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receive_rate_limit import PORTION_S, ReceiveRateLimit
+from kukuri_sidecar.node.topics.send_turns import SendTurns
 from kukuri_sidecar.node.topics.waiting_frames import Frame, WaitingFrames
 from kukuri_sidecar.proto.gossip.events import (
     ClosePeer,
@@ -79,86 +79,86 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-FINISH_TIMEOUT_S = 5.0  # as upstream waits for the acknowledgement of its last streams
-FLOOD = 1.1  # times its rate, of which it gets a quarter more than that (``intake.SLACK``)
-HASTE_S = 0.9  # above its rate for so long counts as a second of flood: credit comes in portions of that
-MAX_NODES_PER_MESSAGE = 16  # upstream sends 8 in a Shuffle
+FINISH_TIMEOUT_S = 5.0  # iroh-gossip waits as long for the acknowledgement of its last streams
+FLOOD = 1.1  # multiple of its rate that counts as flooding; the rate limit slows a peer down to 1.25
+HASTE_S = 0.9  # this long above the rate counts as a second of flooding: credit returns once a second
+MAX_NODES_PER_MESSAGE = 16  # iroh-gossip sends 8 in a Shuffle
 
 
 class SwarmOwner(Protocol):
-    """What the swarm tells the topics service; called on the loop."""
+    """Callbacks of the swarm; called on the event loop."""
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """A peer became our neighbour."""
+        """Handle a new neighbour."""
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: str) -> None:
-        """A peer is our neighbour no more."""
+        """Handle the loss of a neighbour."""
 
     def delivered(self, message: Delivered) -> None:
-        """A message arrived, once."""
+        """Handle a received message; called once per message."""
 
     def linked(self, peer: EndpointId) -> None:
-        """A connection to the peer is ready."""
+        """Handle a new connection to the peer."""
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """A dial failed."""
+        """Handle a failed dial."""
 
     def max_message_bytes(self, topic_id: TopicId) -> int | None:
-        """Return the frame limit of a joined topic, None of any other."""
+        """Return the frame limit of a joined topic, None for any other topic."""
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return what counts the acknowledgements of a message."""
+        """Return the receipts of a message."""
 
 
 @dataclass
-class Counters:
-    """Plain facts for ``metrics.get``; they only grow."""
+class SwarmCounters:
+    """Counters for ``metrics.get``; they only grow."""
 
     frames_in: int = 0
     frames_out: int = 0
-    undecodable: int = 0  # frames that were no message
-    invalid_ids: int = 0  # entries of membership messages that are no Ed25519 points
-    slowed: int = 0  # times that a peer's credit was held back because it was too fast
-    oversize: int = 0  # relays that no longer fitted a frame
-    undelivered: int = 0  # frames dropped because their peer could not be dialled or did not read
+    undecodable: int = 0  # frames that are no valid message
+    invalid_ids: int = 0  # ids in membership messages that are no Ed25519 points
+    slowed: int = 0  # times that a peer's flow control credit was held back
+    oversize: int = 0  # forwarded messages that no longer fitted into a frame
+    undelivered: int = 0  # frames dropped because the peer could not be dialled or did not read
 
 
 class Swarm:
-    """The gossip core with its links. Not re-entrant: effects that cause events queue them."""
+    """Connects the gossip core with its links. Not re-entrant: events caused by an effect are queued."""
 
     def __init__(
         self,
         core: GossipCore,
-        peers: Peers,
-        agenda: Agenda,
+        peers: PeerPool,
+        timer_queue: TimerQueue,
         owner: SwarmOwner,
         config: Config,
         bandwidth: Bandwidth,
     ) -> None:
-        self.counters = Counters()
+        self.counters = SwarmCounters()
         self.traffic = Traffic()
         self._core = core
         self._peers = peers
-        self._agenda = agenda
+        self._timer_queue = timer_queue
         self._owner = owner
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
         self._announces = config.gossip.announce_capabilities
         self._bandwidth = bandwidth
-        self._turns = Turns(bandwidth, agenda)
+        self._turns = SendTurns(bandwidth, timer_queue)
         self._links = Links(peers.own_id)
-        self._watch = LinkWatch(self._links, agenda, self)
+        self._watch = LinkWatch(self._links, timer_queue, self)
         self._dirty: dict[GossipLink, None] = {}
         self._waiting = WaitingFrames()
         self._inbox: deque[GossipInput] = deque()
         self._is_pumping = False
         self._armed = inf
-        self._progress = anyio.Event()  # acknowledgements arrived or a link went
+        self._progress = anyio.Event()  # set when acknowledgements arrive or a link closes
 
-    # --- the owner's side ------------------------------------------------------------------------------
+    # --- for the owner ---------------------------------------------------------------------------------
 
     def configure(self, config: Config) -> None:
-        """Go by another configuration from now on, on connections that live too."""
+        """Apply a changed configuration, also to live connections."""
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
         self._announces = config.gossip.announce_capabilities
@@ -170,26 +170,26 @@ class Swarm:
         self.handle(SetActiveView(config.gossip.active_view))
 
     def handle(self, event: GossipInput) -> None:
-        """Feed one event; if a pump is under way it will come to it."""
+        """Feed one event to the core; during a running pump it is queued."""
         self._inbox.append(event)
         self._pump()
 
-    def respect(self, reputation: Reputation) -> None:
-        """Keep pinned peers as neighbours if we can, and have nothing to do with refused ones."""
+    def apply_reputation(self, reputation: Reputation) -> None:
+        """Keep pinned peers as neighbours if possible, and refused peers out of every topic."""
         refused, until = reputation.refused()
         self.handle(SetPinned(reputation.opinions.pinned))
         self.handle(SetBlocked(refused))
-        self._agenda.cancel("ban")
+        self._timer_queue.cancel("ban")
         if until < inf:
-            self._agenda.set("ban", until, lambda _: self.respect(reputation))
+            self._timer_queue.set("ban", until, lambda _: self.apply_reputation(reputation))
 
     @property
     def held_counters(self) -> HeldCounters:
-        """What a lack of bandwidth has done to messages."""
+        """Counters of payloads that were delayed or dropped for lack of bandwidth."""
         return self._bandwidth.counters
 
     def totals(self) -> TopicCounters:
-        """Return what happened in all topics, those we left included."""
+        """Return the counters of all topics, including those we left."""
         return self._core.totals()
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -213,38 +213,38 @@ class Swarm:
         return self._links.peers
 
     def passive_view(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
-        """Return members of the topic that others told us of and that are no neighbours."""
+        """Return the topic's passive view: members reported by others that are no neighbours."""
         view = self._core.view(topic_id)
         return view.passive if view else ()
 
     def needs(self, peer: EndpointId) -> bool:
-        """Say whether some topic wants a connection to the peer kept."""
+        """Return whether some topic needs the connection to the peer."""
         return self._core.needs(peer)
 
     def let_go(self, peer: EndpointId) -> None:
-        """Close the connection once everything is acknowledged, or give its dial up."""
+        """Close the connection once everything is acknowledged, or cancel the dial."""
         self._peers.give_up(peer)
         self._let_go(peer, anyio.current_time())
 
     def takes_copies(self, peer: EndpointId) -> bool:
-        """Say whether the peer and we have told each other that a payload too many harms nothing."""
+        """Return whether the peer and we both accept small payloads instead of announcements."""
         link = self._links.get(peer)
         if link is None or not self._announces:
             return False
         return link.takes_copies or any(spare.takes_copies for spare in self._links.spares(peer))
 
     def is_behind(self, peer: EndpointId) -> bool:
-        """Say whether the peer takes less than we have for it, so that payloads are late or dropped."""
+        """Return whether the peer accepts less than we have for it, which delays or drops payloads."""
         link = self._links.get(peer)
         return link is not None and link.is_behind
 
     @property
     def backlog_bytes(self) -> int:
-        """Bytes meant for peers and not yet acknowledged."""
+        """Bytes for peers that are not yet acknowledged, waiting payloads included."""
         return sum(link.connection.backlog() + link.held.size for link in self._links.written)
 
     async def wait_acknowledged(self) -> None:
-        """Return once every link has acknowledged everything or is gone. Has no limit: use a scope."""
+        """Wait until every link has acknowledged everything or has closed. The caller sets the timeout."""
         while self.backlog_bytes:
             self._progress = anyio.Event()
             await self._progress.wait()
@@ -252,9 +252,9 @@ class Swarm:
     # --- connections -----------------------------------------------------------------------------------
 
     def user_for(self, connection: Connection) -> GossipLink:
-        """Use a new connection."""
+        """Return the link that uses a new connection."""
         now = anyio.current_time()
-        intake = Intake(self._limits.messages_per_s_per_peer, self._limits.bytes_per_s_per_peer)
+        intake = ReceiveRateLimit(self._limits.messages_per_s_per_peer, self._limits.bytes_per_s_per_peer)
         link = GossipLink(connection, self, self._max_message_bytes, intake, self._bandwidth)
         spare = self._links.add(link)
         if spare:
@@ -262,29 +262,32 @@ class Swarm:
             spare.finish()
             self._watch.quiet(spare)
         for item in self._waiting.take(connection.peer):
-            self._queue(link, item)  # frames wait only for a peer without any link
+            self._queue(link, item)  # only a peer without any link has waiting frames
         self._flush(now)
-        self._watch.await_word(link.peer, now)
+        self._watch.probe_when_silent(link.peer, now)
         self._owner.linked(connection.peer)
         return link
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """A dial failed: what waited for it is dropped and the core looks elsewhere (defect U2)."""
+        """Handle a failed dial: drop the peer's waiting frames and report it to the core.
+
+        iroh-gossip keeps such frames, and then never dials the peer again.
+        """
         self.counters.undelivered += len(self._waiting.take(peer))
         self.handle(PeerDisconnected(peer))
         self._owner.unreachable(peer, error)
 
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
-        """Decode and feed what a link read."""
+        """Decode the frames that a link received and feed them to the core."""
         if self._owner.max_message_bytes(topic_id) is None:
-            return  # as upstream does: silence, the stream stays usable for a later join
+            return  # not joined: ignored as by iroh-gossip; the stream stays usable for a later join
         self.counters.frames_in += len(bodies)
         for body in bodies:
             try:
                 message = self._without_invalid_ids(decode(body))
             except DecodeError as exc:
                 self.counters.undecodable += 1
-                if exc.offset:  # else it is a message that only newer versions know
+                if exc.offset:  # an error at offset 0 is a message type that only newer versions know
                     self._peers.reputation.report(link.peer, Fault.MALFORMED)
                 continue
             if message is None:
@@ -305,9 +308,9 @@ class Swarm:
         self._pump()
 
     def _blame_for_haste(self, link: GossipLink, frames: int) -> None:
-        """Count a second of flood against a peer whose own frames alone are more than its rate."""
+        """Report a second of flooding if the peer's own frames, without forwarded ones, exceed its rate."""
         now, haste = anyio.current_time(), link.haste
-        if now >= haste.since + 2 * HASTE_S:  # it had calmed down
+        if now >= haste.since + 2 * HASTE_S:  # the peer was within its rate meanwhile
             haste = link.haste = Haste(now)
         haste.frames += frames - sum(
             isinstance(event, Received) and isinstance(event.message, Gossip) and bool(event.message.round)
@@ -319,27 +322,29 @@ class Swarm:
                 self._peers.reputation.report(link.peer, Fault.FLOOD)
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Slow a peer down that sends more than its rate."""
+        """Slow down a peer that exceeds its rate."""
         self.counters.slowed += 1
-        self._agenda.set(("credit", link), anyio.current_time() + min(wait_s, PORTION_S), link.return_credit)
+        self._timer_queue.set(
+            ("credit", link), anyio.current_time() + min(wait_s, PORTION_S), link.return_credit
+        )
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """The link has nobody any more whom credit would help."""
-        self._agenda.cancel(("credit", link))
+        """Cancel the return of credit to a closed connection."""
+        self._timer_queue.cancel(("credit", link))
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Let the core announce what did not go: who lacks it asks, and others may be faster than we."""
+        """Let the core announce dropped payloads: a peer that lacks one can request it from any neighbour."""
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
         self._pump()
 
     def await_turn(self, link: GossipLink) -> None:
-        """Let everybody go on in turn as soon as our cap allows."""
+        """Let the link send in its turn as soon as the upload cap allows."""
         self._turns.wait(link)
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Give a peer that ended its streams two seconds to open another one."""
+        """Give a peer that ended its streams without a Disconnect two seconds to open another one."""
         if not is_polite or self._links.is_spare(link):
             self._watch.quiet(link)
 
@@ -347,13 +352,13 @@ class Swarm:
         """Return the topics in which the peer is our neighbour."""
         return [topic_id for topic_id in self._core.topics() if peer in self._core.neighbors(topic_id)]
 
-    def ask_for_word(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Send a Shuffle that ends with the peer: every node answers it."""
+    def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
+        """Send a Shuffle that ends at the peer: every node answers it."""
         self._send(Send((peer,), topic_id, Shuffle(self._peers.own_id, (), 0)))
         self._flush(anyio.current_time())
 
     def join_again(self, peer: EndpointId, topics: list[TopicId]) -> None:
-        """Ask the peer to let us in again, in those of ``topics`` that we have not left."""
+        """Send the peer a Join for each of ``topics`` that we have not left."""
         for topic_id in topics:
             if self._owner.max_message_bytes(topic_id) is not None:
                 self.handle(JoinTopic(topic_id, (peer,)))
@@ -365,13 +370,13 @@ class Swarm:
             link.connection.close(0, CLOSE_GOODBYE)
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """Forget the link; when it was written the core hears of it, for what was on its way is lost."""
+        """Remove the link; if it was used for sending, tell the core: unacknowledged frames are lost."""
         self._progress.set()
         self._peers.lost(link.connection, reason)
         self.counters.undelivered += link.dropped + len(link.held)
         self._dirty.pop(link, None)
         self._turns.leave(link)
-        self._agenda.cancel(("finish", link))
+        self._timer_queue.cancel(("finish", link))
         self.cancel_credit(link)
         was_written = self._links.remove(link)
         self._watch.closed(link)
@@ -381,11 +386,11 @@ class Swarm:
     # --- the pump --------------------------------------------------------------------------------------
 
     def _pump(self) -> None:
-        """Feed the inbox and the clock into the core, perform what comes out, write once per link."""
+        """Feed queued events and the time to the core, perform its effects, then write once per link."""
         if self._is_pumping:
             return
         self._is_pumping = True
-        now = anyio.current_time()  # here only: for the core time never goes back
+        now = anyio.current_time()  # read once: the core's time must never go back
         core, inbox = self._core, self._inbox
         try:
             while True:
@@ -402,10 +407,10 @@ class Swarm:
         self._arm(core.deadline())
 
     def _arm(self, deadline: float) -> None:
-        """Book the core's next deadline; one booked a little earlier may stay: it finds nothing to do."""
+        """Set the timer of the core's next deadline; a slightly earlier one may stay, as it does no harm."""
         if not self._armed <= deadline <= self._armed + SLACK_S:
             self._armed = deadline
-            self._agenda.set("gossip core", deadline, self._on_core_deadline)
+            self._timer_queue.set("gossip core", deadline, self._on_core_deadline)
 
     def _on_core_deadline(self, _: float) -> None:
         self._armed = inf
@@ -470,8 +475,8 @@ class Swarm:
         self._dirty[link] = None
 
     def _wait_for(self, peer: EndpointId, item: Frame) -> None:
-        """Keep a frame until the peer is dialled; a peer that cannot be dialled now is gone for the core."""
-        if item.is_last or not self._peers.want(peer):  # nobody is dialled to say goodbye
+        """Queue a frame until the peer is connected; report a peer that cannot be dialled now to the core."""
+        if item.is_last or not self._peers.want(peer):  # a Disconnect alone is not worth a dial
             self._inbox.append(PeerDisconnected(peer))
             self.counters.undelivered += 1
             return
@@ -505,7 +510,7 @@ class Swarm:
             if link.is_finishing:
                 link.connection.close(0, CLOSE_GOODBYE)
 
-        self._agenda.set(("finish", link), now + FINISH_TIMEOUT_S, close)
+        self._timer_queue.set(("finish", link), now + FINISH_TIMEOUT_S, close)
 
     def _learn(self, peer: EndpointId, data: bytes) -> None:
         try:
@@ -519,7 +524,7 @@ class Swarm:
         self._peers.learn(PeerHint(peer, hosts, relays), "gossip")
 
     def _say_hello(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Tell a new neighbour what we are, in a message that says nothing to a plain node."""
+        """Send our capabilities to a new neighbour, in a message that plain iroh nodes ignore."""
         link = self._links.get(peer)
         if self._announces and link and not link.has_said_hello:
             link.has_said_hello = True
@@ -533,7 +538,7 @@ class Swarm:
         return capabilities
 
     def _without_invalid_ids(self, message: GossipMessage) -> GossipMessage | None:
-        """Drop entries that no Rust node could decode: passing one on would silence its link (U7)."""
+        """Remove invalid endpoint ids: a Rust node cannot decode them and stops reading the stream."""
         match message:
             case ForwardJoin(peer, _):
                 return message if self._valid((peer,)) else None

@@ -1,20 +1,20 @@
-"""Frames for peers that are being dialled: they go as soon as a connection is ready, in order."""
+"""Frames for peers that are being dialled; they are sent in order as soon as a connection is up."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from kukuri_sidecar.node.topics.publishing import Receipt
+from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_WAITING_FRAMES = 64  # per peer that is being dialled (upstream: 64 per connection)
-MAX_WAITING_BYTES = 512 * 1024  # the same, in bytes
+MAX_WAITING_FRAMES = 64  # per peer that is being dialled; iroh-gossip: 64 per connection
+MAX_WAITING_BYTES = 512 * 1024  # per peer that is being dialled
 
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """One encoded message, the same for all its receivers; ``GossipLink.queue`` says what the rest means."""
+    """One encoded message, shared by all its receivers; ``GossipLink.queue`` explains the other fields."""
 
     topic_id: TopicId
     data: bytes
@@ -25,13 +25,13 @@ class Frame:
 
 
 class WaitingFrames:
-    """The frames of each peer without a connection; what is too much is refused."""
+    """Frames of the peers without a connection; a full queue refuses further ones."""
 
     def __init__(self) -> None:
         self._frames: dict[EndpointId, list[Frame]] = {}
 
     def add(self, peer: EndpointId, frame: Frame) -> bool:
-        """Keep a frame; False when its peer has as many as it may."""
+        """Add a frame; return False when the peer's queue is full."""
         frames = self._frames.setdefault(peer, [])
         has_room = len(frames) < MAX_WAITING_FRAMES and _size(frames) < MAX_WAITING_BYTES
         if has_room:
@@ -39,7 +39,7 @@ class WaitingFrames:
         return has_room
 
     def take(self, peer: EndpointId) -> Sequence[Frame]:
-        """Return what waited for the peer, the oldest first, and forget it."""
+        """Remove and return the peer's frames, the oldest first."""
         return self._frames.pop(peer, ())
 
     def fill(self) -> dict[str, tuple[int, int]]:

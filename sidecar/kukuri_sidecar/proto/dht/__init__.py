@@ -1,5 +1,5 @@
 """A node of the Mainline DHT (BEP 5, 32, 42, 43, 44, 51) for one address family.
 
-Finds and stores peers and items, and serves others when it can be reached. Knows addresses and bytes; knows
-nothing of sockets, of QUIC or of what the items mean.
+It finds and stores peers and items, and answers queries when other nodes can reach it. It works on addresses
+and bytes, without sockets, and does not interpret the items.
 """

@@ -1,7 +1,7 @@
-"""Our public address, by the vote of the nodes that answer us (BEP 42 ``ip``).
+"""Our public address, determined by a vote of the nodes that answer us (BEP 42 ``ip``).
 
-Each network (/24, /64) has one vote, its last. An address wins with three votes and a majority, so neither
-one liar nor a few in one network can move us.
+Each network (/24 or /64) has one vote, its latest. An address needs three votes and a majority to win, so one
+lying node, or several in one network, cannot change the result.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ MIN_VOTES = 3
 
 
 class AddressVote:
-    """Counts, and remembers the winner."""
+    """Counts the votes and stores the winner."""
 
     __slots__ = ("_votes", "host", "port")
 
@@ -25,19 +25,17 @@ class AddressVote:
         self.host: str | None = None
         """The winning IP address."""
         self.port: int | None = None
-        """The winning port; None when nodes see us at different ones (an address-dependent NAT)."""
+        """The winning port; None if nodes see us at different ports (a NAT with address-dependent
+        mapping)."""
 
     def __len__(self) -> int:
         return len(self._votes)
 
     def vote(self, voter: SocketAddr, seen: SocketAddr) -> bool:
-        """Count that ``voter`` sees us at ``seen``; say whether the winner changed.
-
-        Ask ``host`` and ``port`` then.
-        """
+        """Count that ``voter`` sees us at ``seen``; say whether ``host`` or ``port`` changed."""
         is_winner = seen == (self.host, self.port)
         if is_winner and len(self._votes) >= MAX_VOTES // 2:
-            return False  # it needs no more
+            return False  # it has enough votes already
         network = network_of(voter.host)
         self._votes.pop(network, None)
         self._votes[network] = seen
@@ -55,6 +53,6 @@ class AddressVote:
         return before != (self.host, self.port)
 
     def settle(self, addr: SocketAddr) -> None:
-        """Somebody knows for certain; votes can still overrule it when the address changes."""
+        """Set the address that another protocol has confirmed. Later votes can still change it."""
         self._votes.clear()
         self.host, self.port = addr

@@ -1,7 +1,7 @@
-"""Asking: look-ups and their writes, pings, and what becomes of every question.
+"""The client half of a DHT node: look-ups with their writes, pings, and the handling of answers and timeouts.
 
-A look-up walks to the closest nodes (``lookup``), for some purpose (``tasks``), and may end with writes
-(``writes``). All of them share the send limits and the 64 questions in flight.
+A look-up iterates towards the closest nodes (``lookup``), for one purpose (``tasks``), and may end with
+writes (``writes``). All look-ups share the send limits and the 64 queries in flight.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from math import inf
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.closest_cache import ClosestCache
 from kukuri_sidecar.proto.dht.config import DhtConfig
-from kukuri_sidecar.proto.dht.counters import Counters
+from kukuri_sidecar.proto.dht.counters import DhtCounters
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.events import Ending, LookupFinished, LookupId, LookupReport, WriteOutcome
 from kukuri_sidecar.proto.dht.inflight import MAX_TRANSACTIONS, Fate, InFlight, Transaction
 from kukuri_sidecar.proto.dht.limits import SendLimits
 from kukuri_sidecar.proto.dht.lookup import Candidate, Goal, Lookup, State
 from kukuri_sidecar.proto.dht.network_size import NetworkSize
-from kukuri_sidecar.proto.dht.outbox import Outbox
+from kukuri_sidecar.proto.dht.outbox import EngineOutbox
 from kukuri_sidecar.proto.dht.routing_table import RoutingTable
 from kukuri_sidecar.proto.dht.tasks import Task
 from kukuri_sidecar.proto.dht.writes import Write, WriteRound
@@ -28,14 +28,14 @@ from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-MAX_LOOKUPS = 64  # of the owner, at once; each takes up to 100 kB
-MAX_BLAMED = 4  # contacts that are said to fail while nobody at all answers
-MAX_SILENT = 8  # hosts that are remembered as silent: enough to tell a dead one from a dead network
-SEEDS = 20  # contacts that a look-up starts with: more than k, for some are dead
+MAX_LOOKUPS = 64  # at once, started by the owner; each takes up to 100 kB
+MAX_BLAMED = 4  # timeouts in a row that count against contacts; beyond it the network itself may be down
+MAX_SILENT = 8  # silent hosts that are remembered, enough to tell a dead host from a dead network
+SEEDS = 20  # contacts that a look-up starts with: more than k, because some are dead
 
 
 class Operation:
-    """A look-up that runs."""
+    """A running look-up."""
 
     __slots__ = ("first_at", "first_depth", "id", "is_over", "lookup", "started_at", "task", "writes")
 
@@ -52,7 +52,7 @@ class Operation:
 
 @dataclass(slots=True)
 class Asked:
-    """Purpose of a question of a walk."""
+    """Purpose of a query of a look-up."""
 
     operation: Operation
     candidate: Candidate
@@ -60,14 +60,14 @@ class Asked:
 
 @dataclass(slots=True)
 class Wrote:
-    """Purpose of a put or announce."""
+    """Purpose of a put or an announce."""
 
     operation: Operation
     write: Write
 
 
 class Client:
-    """The asking half of a node."""
+    """The querying half of a node."""
 
     __slots__ = (
         "_claimed",
@@ -87,7 +87,7 @@ class Client:
     )  # fmt: skip
 
     def __init__(
-        self, config: DhtConfig, table: RoutingTable, outbox: Outbox, counters: Counters, rng: Rng
+        self, config: DhtConfig, table: RoutingTable, outbox: EngineOutbox, counters: DhtCounters, rng: Rng
     ) -> None:
         self.config = config
         self.is_read_only = True
@@ -99,17 +99,20 @@ class Client:
         self._outbox = outbox
         self._counters = counters
         self._operations: dict[LookupId, Operation] = {}
-        self._claimed = 0  # questions that are allowed and about to be sent
-        self._is_starved = False  # somebody waits for a place among those in flight
-        self._silence = 0  # questions that died since anybody answered
-        self.silent: dict[str, None] = {}  # hosts that were late since anybody answered
+        self._claimed = 0  # queries that ``_claim`` has allowed and that are about to be sent
+        self._is_starved = False  # a query waits because too many are in flight
+        self._silence = 0  # timeouts since the last answer of any node
+        self.silent: dict[str, None] = {}  # hosts that were slow since the last answer of any node
 
     @property
     def running(self) -> int:
-        """How many look-ups of the owner run; our own, with negative ids, are few and never wait."""
+        """Number of look-ups that the owner started.
+
+        The node's own look-ups have negative ids; they are few and never refused.
+        """
         return sum(id >= 0 for id in self._operations)
 
-    # --- what is asked of it ---------------------------------------------------------------------------
+    # --- commands --------------------------------------------------------------------------------------
 
     def start(
         self,
@@ -121,7 +124,7 @@ class Client:
         seeds: Iterable[NodeInfo] = (),
         addresses: Iterable[SocketAddr] = (),
     ) -> None:
-        """Begin a look-up from the nodes that we know, ``seeds`` and ``addresses``."""
+        """Start a look-up from the known nodes, ``seeds`` and ``addresses``."""
         lookup = Lookup(task.target, self._table.own_id, goal, one_per_network=self.config.one_per_network)
         operation = Operation(id, task, lookup, now)
         if id in self._operations or (id >= 0 and self.running >= MAX_LOOKUPS):
@@ -137,7 +140,7 @@ class Client:
         self._advance(operation, now)
 
     def extend(self, id: LookupId, addresses: Iterable[SocketAddr], now: float) -> bool:
-        """Give a look-up more addresses to ask, if it runs; say whether it does."""
+        """Give a look-up more addresses to query; say whether it is still running."""
         operation = self._operations.get(id)
         if operation is None:
             return False
@@ -147,28 +150,28 @@ class Client:
         return True
 
     def cancel(self, id: LookupId, now: float) -> None:
-        """End a look-up, if it runs."""
+        """End a look-up if it is running."""
         operation = self._operations.get(id)
         if operation is not None:
             self._finish(operation, Ending.CANCELLED, now)
             self._feed_starved(now)
 
     def ping(self, to: SocketAddr, expected: NodeInfo | None, purpose: object, now: float) -> bool:
-        """Ask ``to`` for a sign of life, if the limits allow."""
+        """Ping ``to`` if the limits allow it; say whether the ping was sent."""
         if self._claim(to.host, now) > now:
             return False
         self._send(to, expected, krpc.Ping(), purpose, now)
         return True
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` has something to do."""
+        """Return when ``on_deadline`` must run."""
         wakes = [self._wake_at(operation) for operation in self._operations.values()]
         return min(self.inflight.deadline(), self.limits.deadline(), *wakes)
 
-    # --- what happens ----------------------------------------------------------------------------------
+    # --- answers and timeouts --------------------------------------------------------------------------
 
     def answered(self, transaction: Transaction, response: krpc.Response, now: float) -> None:
-        """A question of ours, closed already, was answered."""
+        """Process the answer to a query, which is already closed."""
         self._counters.responses += 1
         self._heard()
         expected = transaction.expected
@@ -188,7 +191,7 @@ class Client:
         self._feed_starved(now)
 
     def refused(self, transaction: Transaction, error: krpc.Error, now: float) -> None:
-        """A question of ours, closed already, got an error."""
+        """Process an error in answer to a query, which is already closed."""
         self._counters.errors += 1
         self._heard()
         match transaction.purpose:
@@ -201,14 +204,14 @@ class Client:
         self._feed_starved(now)
 
     def on_deadline(self, now: float) -> list[Transaction]:
-        """Let time pass; return the questions that nobody answered, for whoever asked them."""
+        """Process timeouts and due look-ups; return the queries that were never answered."""
         dead = []
         for transaction, fate in self.inflight.expire(now):
             if fate is Fate.DEAD:
                 dead.append(transaction)
                 self._counters.timeouts += 1
                 self._silence += 1
-                # With nobody answering the fault is ours: a table must survive a pulled cable.
+                # If no node answers at all, the fault is ours: the table must survive an unplugged cable.
                 if transaction.expected is not None and self._silence <= MAX_BLAMED:
                     self._table.fail(transaction.expected, now)
             elif len(self.silent) < MAX_SILENT:
@@ -227,7 +230,7 @@ class Client:
         if self.silent:
             self.silent.clear()
 
-    # --- inside: one operation -------------------------------------------------------------------------
+    # --- internal: one look-up -------------------------------------------------------------------------
 
     def _take_answer(
         self, operation: Operation, candidate: Candidate, info: NodeInfo, response: krpc.Response, now: float
@@ -251,13 +254,14 @@ class Client:
             self._ask_for_nodes(operation, candidate, info, now)
         writes = operation.writes
         if writes is not None and candidate not in writes and candidate in lookup.chosen():
-            self._add_write(operation, candidate)  # late, but nearer than others that store
+            self._add_write(operation, candidate)  # answered late, but is closer than other nodes that store
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
-        """Ask the nearest so far, who sent an item but no nodes: ours have no room for both to a stranger.
+        """Query the nearest node again, for nodes, if its answer had an item but no nodes.
 
-        The walk does not wait for it.
+        Sidecars answer like this: their answers to unvalidated addresses have no room for both. The look-up
+        does not wait for this query.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
@@ -281,7 +285,10 @@ class Client:
                 self._advance(operation, now)
 
     def _repeat(self, operation: Operation, candidate: Candidate, now: float) -> None:
-        """Before a write, ask a slow node once more: the closest should store, and datagrams get lost."""
+        """Before a write, query a slow node once more.
+
+        The closest nodes should store the item, and the first datagram may be lost.
+        """
         if not operation.task.is_writing or candidate.is_repeated or candidate.state is not State.SLOW:
             return
         if self._claim(candidate.addr.host, now) <= now:
@@ -311,7 +318,7 @@ class Client:
             self._finish(operation, Ending.COMPLETE, now)
 
     def _begin_writes(self, operation: Operation, now: float) -> None:
-        """The walk is over: write, or be done."""
+        """Start the writes after the search, or finish the look-up if no node answered."""
         lookup = operation.lookup
         if lookup.answers == 0:
             self._finish(operation, Ending.NO_NODES, now)
@@ -365,7 +372,7 @@ class Client:
     def _wake_at(operation: Operation) -> float:
         return operation.lookup.wake_at if operation.writes is None else operation.writes.wake_at
 
-    # --- inside: one question --------------------------------------------------------------------------
+    # --- internal: one query ---------------------------------------------------------------------------
 
     def _feed_starved(self, now: float) -> None:
         if self._is_starved and self.inflight.active < self.config.max_in_flight:
@@ -374,7 +381,7 @@ class Client:
                 self._advance(operation, now)
 
     def _claim(self, host: str, now: float) -> float:
-        """Return when a question may go to ``host``. If that is now, it is counted and must be sent."""
+        """Return when a query may go to ``host``. If that is now, it is counted and must be sent."""
         busy, remembered = self.inflight.active + self._claimed, len(self.inflight) + self._claimed
         if busy >= self.config.max_in_flight or remembered >= MAX_TRANSACTIONS:
             self._is_starved = True

@@ -1,6 +1,6 @@
-"""The closest nodes of the last look-ups: the next one for the same target starts at its end.
+"""Cache of the closest nodes of recent look-ups. The next look-up of the same target starts from them.
 
-A record that is published every hour, or a topic that is polled, costs one round trip instead of four.
+So a record that is published every hour, or a topic that is polled, costs one round trip instead of four.
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from kukuri_sidecar.wire.ids import Target
 
 MAX_TARGETS = 64
 MAX_NODES = 20  # per target
-KEEP_S = 4_000.0  # a little more than the hour after which records are published again
+KEEP_S = 4_000.0  # slightly longer than the hour after which records are published again
 
 
 class ClosestCache:
-    """Targets and who answered near them, the least recent out first."""
+    """Targets and the nodes that answered near them. The least recently updated target is evicted first."""
 
     __slots__ = ("_entries",)
 
@@ -25,7 +25,7 @@ class ClosestCache:
         return len(self._entries)
 
     def put(self, target: Target, nodes: tuple[NodeInfo, ...], now: float) -> None:
-        """Remember who answered near ``target``."""
+        """Store the nodes that answered near ``target``."""
         self._entries.pop(target, None)
         if nodes:
             self._entries[target] = now + KEEP_S, nodes[:MAX_NODES]
@@ -33,10 +33,10 @@ class ClosestCache:
             del self._entries[next(iter(self._entries))]
 
     def get(self, target: Target, now: float) -> tuple[NodeInfo, ...]:
-        """Return who answered near ``target`` not long ago."""
+        """Return the nodes that recently answered near ``target``."""
         expires_at, nodes = self._entries.get(target, (now, ()))
         return nodes if now < expires_at else ()
 
     def clear(self) -> None:
-        """Forget all: the network is another one."""
+        """Remove everything, because the network has changed."""
         self._entries.clear()

@@ -1,4 +1,4 @@
-"""What can be set at a DHT node, also while it runs."""
+"""Configuration of a DHT node. It can be changed while the node runs."""
 
 from __future__ import annotations
 
@@ -10,47 +10,48 @@ Mode = Literal["auto", "server", "client"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DhtConfig:
-    """Defaults fit the public network; names say the unit."""
+    """Settings of a DHT node. The defaults suit the public network."""
 
     mode: Mode = "auto"
-    """``client`` asks read-only (BEP 43) and answers nobody; ``auto`` serves when strangers reach us."""
+    """``server`` answers queries, ``client`` does not (BEP 43), ``auto`` does once others can reach us."""
 
-    # How look-ups go (mainline-dht.md section 5; pinned by tests/sim).
+    # Look-ups. The defaults come from simulations, and tests/sim checks their results.
     alpha: int = 8
-    """Questions of one look-up under way at once among its nearest candidates."""
+    """Queries that one look-up has in flight at once."""
     k: int = 8
-    """Closest nodes that must have answered to end a look-up; nodes in an answer (BEP 5: K = 8)."""
+    """Number of closest nodes that must answer to end a look-up, and of nodes in an answer (BEP 5: K = 8)."""
     item_copies: int = 20
-    """Nodes that get a put: what mainline does, and what keeps an item alive when 60 % are dead."""
+    """Nodes that get a put. As in mainline; items then survive even when 60 % of the nodes are dead."""
     announce_copies: int = 8
-    """Nodes that get an announce: what libtorrent does."""
+    """Nodes that get an announce, as in libtorrent."""
     spread_regions: int = 12
-    """Distinct /6 networks among the nodes that store an item (trust.md E2)."""
+    """Distinct /6 networks among the nodes that store an item, as a defence against Sybil nodes."""
     max_copies: int = 32
-    """Where writing stops however close the Sybils sit."""
+    """The maximum number of nodes that get a write, even if Sybil nodes crowd around the target."""
     one_per_network: bool = True
-    """One node per public /24 or /64 in a look-up, as libtorrent does; local addresses are exempt."""
+    """Query one node per public /24 or /64 in a look-up, as in libtorrent; local addresses are exempt."""
     contacts_per_host: int = 8
-    """Compliant (BEP 42) nodes of one IP address in the routing table; of others, one (pubky mainline).
-    In one bucket a public /24 or /64 has one place, as with libtorrent."""
+    """Contacts per IP address in the routing table if their ids comply with BEP 42; of others, one (as in
+    pubky mainline). Each bucket also has at most one contact per public /24 or /64, as in libtorrent."""
 
-    # What we send (trust.md 2.6; libtorrent bans for 5 minutes above 50 datagrams in 10 s).
+    # Outbound limits. libtorrent bans an address for 5 minutes above 50 datagrams in 10 s.
     max_in_flight: int = 64
     queries_per_s: float = 100.0
     host_per_s: int = 5
     host_per_10_s: int = 40
 
-    # What we serve (trust.md D4).
+    # Limits on answers to others, against overload and amplification attacks.
     serve_bytes_per_s: float = 8_000.0
     host_queries_per_10_s: int = 50
     block_s: float = 300.0
     amplification: float = 3.0
-    """An answer has at most so many times the bytes of the question, before the asker's address is proven."""
+    """Maximum size of an answer relative to the query, until the sender's address is validated."""
     max_datagram_bytes: int = 1_200
-    """Of an answer. A put cannot be cut: the largest item's has 1,416 bytes, which fit an Ethernet frame.
-    Narrower paths see fragments; our own records make 500."""
+    """Maximum size of an answer. A put cannot be shortened: with the largest item it has 1,416 bytes, which
+    fit an Ethernet frame but are fragmented on paths with a smaller MTU. Our own records have at most 500
+    bytes."""
 
-    # What we keep for others (mainline-dht.md 2.7; 2 MiB when full).
+    # Storage for others, 2 MiB when full.
     max_items: int = 1_000
     max_infohashes: int = 2_000
     max_peers_per_infohash: int = 200

@@ -1,4 +1,4 @@
-"""What a node has done since it was made; plain numbers for metrics.get."""
+"""Counters and status of a DHT node, for the RPC method ``metrics.get``."""
 
 from __future__ import annotations
 
@@ -8,28 +8,28 @@ from kukuri_sidecar.wire.ids import DhtNodeId
 
 
 @dataclass(slots=True)
-class Counters:
-    """Since the start of the core."""
+class DhtCounters:
+    """Counters since the start of the core."""
 
     queries: int = 0
     responses: int = 0
-    """Answers to our queries that were no errors."""
+    """Answers to our queries, without errors."""
     errors: int = 0
     timeouts: int = 0
-    """Queries that nobody answered in 3 s."""
+    """Queries without an answer after 3 s."""
     unmatched: int = 0
-    """Answers that nobody asked for."""
+    """Answers that match no query."""
     malformed: int = 0
-    """Datagrams that are no KRPC."""
+    """Datagrams that are not valid KRPC."""
     publishes_ok: int = 0
     publishes_failed: int = 0
     requests: int = 0
-    """Queries from others, heard or not."""
+    """Queries from others, answered or not."""
     requests_served: int = 0
     requests_limited: int = 0
-    """Not answered because the asker or all together asked too much."""
+    """Queries left unanswered because of a rate limit."""
 
-    def __iadd__(self, other: Counters) -> Counters:
+    def __iadd__(self, other: DhtCounters) -> DhtCounters:
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
         return self
@@ -37,13 +37,13 @@ class Counters:
 
 @dataclass(frozen=True, slots=True)
 class DhtStatus:
-    """A node's state at one moment; bounds and their fill level beside each other in ``fill``."""
+    """State of a node at one moment."""
 
-    counters: Counters
+    counters: DhtCounters
     node_id: DhtNodeId
     nodes_good: int
     nodes_dubious: int
     network_size: int | None
     is_serving: bool
     fill: dict[str, tuple[int, int]]
-    """Name of a bound -> (used, limit)."""
+    """Name of a limit -> (used, limit)."""

@@ -1,4 +1,4 @@
-"""XOR distance (Maymounkov and Mazières 2002): ids as integers, their order seen from a target."""
+"""Kademlia's XOR distance (Maymounkov and Mazières 2002), on ids converted to integers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def key_of(node_id: bytes) -> int:
 
 
 def node_id_of(key: int) -> DhtNodeId:
-    """Return the id of an integer below 2^160."""
+    """Return the id that corresponds to an integer below 2^160."""
     return DhtNodeId(key.to_bytes(DHT_ID_BYTES, "big"))
 
 

@@ -1,6 +1,6 @@
-"""A whole node, on messages: both halves, its table, its upkeep, its place in the network.
+"""A complete DHT node that works on decoded messages: client, server, routing table and maintenance.
 
-``node.DhtCore`` puts bytes around it; simulations of many nodes drive it as it is.
+``node.DhtCore`` adds encoding and decoding; simulations of many nodes use the engine directly.
 """
 
 from __future__ import annotations
@@ -13,8 +13,7 @@ from kukuri_sidecar.proto.dht.address_vote import MAX_VOTES, AddressVote
 from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, SEEDS, Client
 from kukuri_sidecar.proto.dht.closest_cache import MAX_TARGETS
 from kukuri_sidecar.proto.dht.config import DhtConfig
-from kukuri_sidecar.proto.dht.counters import Counters
-from kukuri_sidecar.proto.dht.desk import Desk
+from kukuri_sidecar.proto.dht.counters import DhtCounters
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of, node_id_of
 from kukuri_sidecar.proto.dht.events import (
     AddNodes,
@@ -28,7 +27,6 @@ from kukuri_sidecar.proto.dht.events import (
     GetImmutable,
     GetMutable,
     GetPeers,
-    LookAround,
     LookupFinished,
     LookupId,
     LookupReport,
@@ -37,6 +35,7 @@ from kukuri_sidecar.proto.dht.events import (
     NodeIdChanged,
     OtherFamilyHeard,
     Policy,
+    ProbeConnectivity,
     PublicAddressSeen,
     PublicAddressVoted,
     PutImmutable,
@@ -47,30 +46,31 @@ from kukuri_sidecar.proto.dht.inflight import MAX_TRANSACTIONS
 from kukuri_sidecar.proto.dht.limits import MAX_HOSTS
 from kukuri_sidecar.proto.dht.lookup import Goal
 from kukuri_sidecar.proto.dht.mode import MAX_CONTACTED, ModeKeeper
-from kukuri_sidecar.proto.dht.outbox import Outbox, Outgoing, SendMessage
+from kukuri_sidecar.proto.dht.outbox import EngineOutbox, Outgoing, SendMessage
+from kukuri_sidecar.proto.dht.query_handler import QueryHandler
+from kukuri_sidecar.proto.dht.query_responder import QueryResponder
 from kukuri_sidecar.proto.dht.routing_table import RoutingTable
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES, SavedNode
 from kukuri_sidecar.proto.dht.secure_id import is_secure, make_node_id
-from kukuri_sidecar.proto.dht.server import Server
 from kukuri_sidecar.proto.dht.storage import Storage
 from kukuri_sidecar.proto.dht.tasks import ItemTask, PeersTask, Task, ValueTask, WalkTask
-from kukuri_sidecar.proto.dht.upkeep import Check, Try, Upkeep, WalkHome, WalkInto
+from kukuri_sidecar.proto.dht.upkeep import Check, LookUpOwnId, RefreshBucket, Try, Upkeep
 from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target
 
 MAX_BOOTSTRAP_ADDRS = 32
-PARTIAL_WALK_QUESTIONS = 16  # of a walk that only wants to meet somebody
-MAX_LOOKS = 3  # ours: questions of a look around; one may be lost, and one host be dead
-FEW_CONTACTS = 8  # with fewer, bootstrap nodes are asked too
-UNLIKELY = 4  # so many times too close, the 8 closest honest nodes come once in 900 look-ups
-STALL_S = 0.2  # we were late ourselves (architecture.md section 7)
+PARTIAL_WALK_QUESTIONS = 16  # query limit of look-ups that only fill the routing table
+MAX_LOOKS = 3  # our limit: pings of ``ProbeConnectivity``; one may get lost, and one host may be dead
+FEW_CONTACTS = 8  # with fewer contacts, bootstrap nodes are queried too
+UNLIKELY = 4  # among honest nodes, the 8 closest are this many times too close in one of 900 look-ups
+STALL_S = 0.2  # after a longer delay of our own event loop, timeouts are extended
 
-_HOME = LookupId(-1)  # the look-ups of our own have negative ids; those into buckets follow this one
+_HOME = LookupId(-1)  # our own look-ups have negative ids: this one, and below it those into buckets
 
 
 class Engine:
-    """One node of one address family. ``now`` is monotonic seconds, never decreasing."""
+    """A DHT node for one address family. ``now`` is monotonic seconds and must never decrease."""
 
     __slots__ = (
         "_bootstrap", "_client", "_config", "_desk", "_extra", "_is_v6", "_mode", "_outbox", "_public_host",
@@ -93,13 +93,13 @@ class Engine:
         self._bootstrap = tuple(bootstrap)[:MAX_BOOTSTRAP_ADDRS]
         self._saved = saved.nodes[:MAX_SAVED_NODES] if saved is not None else ()
         node_id = saved.node_id if saved is not None else make_node_id(None, rng)
-        self.counters = Counters()
+        self.counters = DhtCounters()
         self.table = RoutingTable(node_id, config.contacts_per_host)
         self.storage = storage
-        self._outbox = Outbox()
+        self._outbox = EngineOutbox()
         self._client = Client(config, self.table, self._outbox, self.counters, rng)
-        server = Server(config, self.table, storage, is_v6, rng)
-        self._desk = Desk(config, self.table, server, self._client, self._outbox, self.counters)
+        server = QueryResponder(config, self.table, storage, is_v6, rng)
+        self._desk = QueryHandler(config, self.table, server, self._client, self._outbox, self.counters)
         self._vote = AddressVote()
         self._mode = ModeKeeper(config.mode)
         self._client.is_read_only = not self._mode.is_serving
@@ -110,7 +110,7 @@ class Engine:
     # --- inputs ----------------------------------------------------------------------------------------
 
     def receive(self, sender: SocketAddr, message: krpc.Message, size: int, now: float) -> list[Outgoing]:
-        """A message of ``size`` bytes arrived."""
+        """Process a message that arrived in a datagram of ``size`` bytes."""
         match message:
             case krpc.Query():
                 self.counters.requests += 1
@@ -156,7 +156,7 @@ class Engine:
         return self._drain(now)
 
     def control(self, event: Control, now: float) -> list[Outgoing]:
-        """Take news from the owner."""
+        """Process a control event from the owner."""
         match event:
             case Cancel(lookup):
                 self._client.cancel(lookup, now)
@@ -167,7 +167,7 @@ class Engine:
                 self._moved(now)
             case NetworkChanged():
                 self._network_changed(now)
-            case LookAround():
+            case ProbeConnectivity():
                 self._look_around(now)
             case Reconfigure(config):
                 self._reconfigure(config, now)
@@ -176,7 +176,7 @@ class Engine:
         return self._drain(now)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run."""
+        """Return when ``on_deadline`` must run."""
         return min(
             self._client.deadline(),
             self._upkeep.deadline(),
@@ -185,7 +185,7 @@ class Engine:
         )
 
     def on_deadline(self, now: float) -> list[Outgoing]:
-        """Let time pass."""
+        """Process everything that is due at ``now``."""
         lag_s = now - self._client.inflight.deadline()
         if lag_s > STALL_S:
             self._client.inflight.stretch(lag_s, STALL_S)
@@ -194,9 +194,9 @@ class Engine:
             self._desk.ended(transaction.purpose, None, now)
         while (chore := self._upkeep.due(self.table, now)) is not None:
             match chore:
-                case WalkHome():
+                case LookUpOwnId():
                     self._walk_home(now)
-                case WalkInto(index):
+                case RefreshBucket(index):
                     self._walk_into(index, now)
                 case Check(contact):
                     self._client.ping(contact.info.addr, contact.info, None, now)
@@ -210,30 +210,30 @@ class Engine:
             self.storage.sweep(now)
         return self._drain(now)
 
-    # --- what can be seen from outside -----------------------------------------------------------------
+    # --- state -----------------------------------------------------------------------------------------
 
     @property
     def is_serving(self) -> bool:
-        """Whether others get answers."""
+        """Whether the node answers queries."""
         return self._mode.is_serving
 
     @property
     def network_size(self) -> int | None:
-        """How many nodes the network seems to have."""
+        """The estimated number of nodes in the network."""
         return self._client.size.nodes
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Hosts that were asked since anybody answered, and are late; a few of them."""
+        """Some of the hosts that did not answer in time, while no other node answered either."""
         return tuple(self._client.silent)
 
     def saved(self, now: float) -> SavedNode:
-        """Return what the next core should begin with: good nodes, longest known first."""
+        """Return the state for the next start: good nodes, longest known first."""
         good = [contact.info for contact in self.table if contact.is_good(now)]
         return SavedNode(self.table.own_id, tuple(good[:MAX_SAVED_NODES]))
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds of this node: name -> (used, limit)."""
+        """Return the limits of this node: name -> (used, limit)."""
         config, client = self._config, self._client
         return {
             "in_flight": (client.inflight.active, config.max_in_flight),
@@ -296,13 +296,19 @@ class Engine:
         self._client.start(LookupId(_HOME - 1 - index), WalkTask(Target(node_id_of(key))), goal, now)
 
     def _reading_goal(self, k: int) -> Goal:
-        """Hear ``k`` nodes, and more where they sit far closer than honest ones do (trust.md E2)."""
+        """Require answers of ``k`` nodes, and of more if these are much closer than honest nodes would be.
+
+        Such nodes are probably Sybil nodes that were placed around the target.
+        """
         config = self._config
         beyond = self._client.size.expected_distance(k) // UNLIKELY
         return Goal(k, max_k=config.max_copies, beyond=beyond)
 
     def _storing_goal(self) -> Goal:
-        """Write to 20 nodes, to more if they sit suspiciously close or in few networks (trust.md E2)."""
+        """Require 20 nodes, and more if these are suspiciously close or in few networks.
+
+        Such nodes may be Sybil nodes, which would not keep the item.
+        """
         config = self._config
         return Goal(
             config.item_copies,
@@ -326,7 +332,7 @@ class Engine:
             effects.append(effect)
         return effects + self._outbox.drain()
 
-    # --- news ------------------------------------------------------------------------------------------
+    # --- changes ---------------------------------------------------------------------------------------
 
     def _add_nodes(self, addrs: tuple[SocketAddr, ...], are_bootstrap: bool, now: float) -> None:
         usable = tuple(addr for addr in addrs if addr.is_ipv6 is self._is_v6 and addr.port)
@@ -339,7 +345,7 @@ class Engine:
         self._upkeep.restart(now)
 
     def _moved(self, now: float) -> None:
-        """The vote has another winner: our id follows (BEP 42), and our reachability is open again."""
+        """Process a new result of the address vote: adapt our node id (BEP 42), test reachability again."""
         host, before = self._vote.host, self._public_host
         if host is None:
             return

@@ -1,7 +1,7 @@
-"""What goes into a DHT core and what comes out: the two unions are its API.
+"""Inputs and effects of the DHT core. The unions ``DhtInput`` and ``DhtEffect`` are its API.
 
-Every look-up has an id that its owner chose; effects of it carry that id, and exactly one ``LookupFinished``
-ends it. Cancel one early with ``Cancel``.
+The caller chooses an id for each look-up. All effects of the look-up carry it, and exactly one
+``LookupFinished`` ends it. ``Cancel`` ends a look-up early.
 """
 
 from __future__ import annotations
@@ -18,40 +18,42 @@ from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, Target
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
 LookupId = NewType("LookupId", int)
-"""Chosen by whoever starts a look-up; not negative, unique among those that run."""
+"""Chosen by the caller; not negative, and unique among the running look-ups."""
 
 
 class Policy(Enum):
-    """When a look-up that reads has found enough."""
+    """When a look-up that reads may stop."""
 
     FIRST = "first"
     """At the first genuine item, or the first answer with peers."""
     COMPLETE = "complete"
-    """When the closest nodes have answered: the newest item of all, all peers."""
+    """When the closest nodes have answered: reports the newest item, or all peers."""
     EVERY = "every"
-    """For items that many write: every genuine one, whatever its seq, of as many nodes as a put goes to."""
+    """For items with many writers: reports every genuine item, whatever its seq, and queries as many nodes as
+    a put does."""
 
 
 class Ending(Enum):
-    """Why a look-up is over."""
+    """Why a look-up ended."""
 
     COMPLETE = "complete"
     FIRST = "first"
     NO_NODES = "no_nodes"
-    """Nobody answered: offline, or no bootstrap node is reachable."""
+    """No node answered: we are offline, or no bootstrap node is reachable."""
     CANCELLED = "cancelled"
     BUSY = "busy"
-    """It never started: too many run already."""
+    """The look-up did not start because too many were running."""
 
 
 class WriteOutcome(Enum):
-    """What became of a put or an announce."""
+    """Result of a put or an announce."""
 
     STORED = "stored"
     CONFLICT = "conflict"
-    """Another item is there than ``cas`` said, or another value with the same seq: read again, then write."""
+    """The stored item does not have the seq in ``cas``, or has the same seq with another value. Read it again
+    before writing."""
     NOT_MOST_RECENT = "not_most_recent"
-    """A newer item is there."""
+    """A newer item is stored."""
     FAILED = "failed"
 
 
@@ -68,20 +70,22 @@ class Datagram:
 
 @dataclass(frozen=True, slots=True)
 class GetMutable:
-    """Find the item of a key: ``ItemFound`` for each genuine one that is newer than all before it, or that is
-    another one (``Policy.EVERY``)."""
+    """Find a mutable item. Each genuine item that is newer than the previous ones gives an ``ItemFound``.
+
+    With ``Policy.EVERY``, each different item does.
+    """
 
     lookup: LookupId
     public_key: EndpointId
     salt: bytes = b""
     policy: Policy = Policy.COMPLETE
     newer_than: int | None = None
-    """The seq that is known already: only greater ones are reported and sent to us."""
+    """The seq that is already known. Only items with a greater one are requested and reported."""
 
 
 @dataclass(frozen=True, slots=True)
 class GetImmutable:
-    """Find a value by its hash; ends with the first ``ValueFound``, for there is only one."""
+    """Find a value by its hash. Ends with the first ``ValueFound``, because there is only one such value."""
 
     lookup: LookupId
     target: Target
@@ -91,8 +95,8 @@ class GetImmutable:
 class PutMutable:
     """Store a signed item at the closest nodes.
 
-    With ``cas``, nodes that keep an item take the new one only if theirs has this seq. A newer item that
-    turns up on the way is an ``ItemFound``.
+    With ``cas``, a node that already has an item replaces it only if that item has this seq. A newer item
+    that is found on the way gives an ``ItemFound``.
     """
 
     lookup: LookupId
@@ -110,7 +114,7 @@ class PutImmutable:
 
 @dataclass(frozen=True, slots=True)
 class GetPeers:
-    """Find who announced an infohash: ``PeersFound`` for each answer with peers that are new."""
+    """Find the peers of an infohash. Each answer with new peers gives a ``PeersFound``."""
 
     lookup: LookupId
     info_hash: Target
@@ -119,10 +123,10 @@ class GetPeers:
 
 @dataclass(frozen=True, slots=True)
 class AnnouncePeer:
-    """Tell the closest nodes that we take part in an infohash; peers that turn up are ``PeersFound``.
+    """Announce ourselves to the nodes closest to an infohash. New peers in answers give a ``PeersFound``.
 
-    With ``implied_port`` they take the port that our datagrams come from, which is what a peer can dial when
-    the socket is shared with QUIC; ``port`` (our local one) is for nodes that do not know the flag.
+    With ``implied_port`` the nodes store the source port of our datagrams. A peer can dial that port, because
+    QUIC shares the socket. ``port`` is our local port, for nodes that do not support the flag.
     """
 
     lookup: LookupId
@@ -133,7 +137,7 @@ class AnnouncePeer:
 
 @dataclass(frozen=True, slots=True)
 class FindNode:
-    """Meet the nodes closest to a target; ``LookupFinished.report.closest`` lists them."""
+    """Find the nodes closest to a target; they are in ``LookupFinished.report.closest``."""
 
     lookup: LookupId
     target: Target
@@ -141,40 +145,40 @@ class FindNode:
 
 @dataclass(frozen=True, slots=True)
 class Cancel:
-    """End a look-up. Answers on their way still teach the routing table. Unknown ids are ignored."""
+    """End a look-up. Answers that arrive later still update the routing table. Unknown ids are ignored."""
 
     lookup: LookupId
 
 
 @dataclass(frozen=True, slots=True)
 class AddNodes:
-    """Addresses worth a question: resolved bootstrap hosts, or what the other family's core heard of."""
+    """Add addresses to query: resolved bootstrap hosts, or what the other family's core has found."""
 
     addrs: tuple[SocketAddr, ...]
     are_bootstrap: bool = False
-    """They replace the bootstrap list: asked again whenever nobody else is left."""
+    """They replace the bootstrap list, which is queried whenever no other nodes are known."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublicAddressSeen:
-    """Another protocol knows our public address for certain; the vote is settled."""
+    """Another protocol has confirmed our public address. This replaces the result of the vote."""
 
     addr: SocketAddr
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkChanged:
-    """Interfaces or addresses changed: what was learnt about the old network is void."""
+    """Interfaces or addresses changed, so what was learnt about the old network is discarded."""
 
 
 @dataclass(frozen=True, slots=True)
-class LookAround:
-    """Ask a few nodes for a sign of life: perhaps our datagrams get nowhere, or do so again."""
+class ProbeConnectivity:
+    """Ping a few nodes, to find out whether our datagrams get through."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reconfigure:
-    """Take another configuration at once; what is stored or under way stays, as far as new bounds allow."""
+    """Apply another configuration at once. Stored data and running queries stay, if the new limits allow."""
 
     config: DhtConfig
 
@@ -184,7 +188,7 @@ Command: TypeAlias = (
 )
 """Starts a look-up."""
 
-Control: TypeAlias = Cancel | AddNodes | PublicAddressSeen | NetworkChanged | LookAround | Reconfigure
+Control: TypeAlias = Cancel | AddNodes | PublicAddressSeen | NetworkChanged | ProbeConnectivity | Reconfigure
 
 DhtInput: TypeAlias = Datagram | Command | Control
 
@@ -194,7 +198,7 @@ DhtInput: TypeAlias = Datagram | Command | Control
 
 @dataclass(frozen=True, slots=True)
 class SendDatagram:
-    """Send this; a datagram that cannot be sent is a lost one."""
+    """Send this. If that fails, treat the datagram as lost."""
 
     to: SocketAddr
     data: bytes
@@ -202,7 +206,10 @@ class SendDatagram:
 
 @dataclass(frozen=True, slots=True)
 class ItemFound:
-    """A genuine item that this look-up has not reported yet; newer than any before, but for ``EVERY``."""
+    """A genuine item that this look-up has not reported yet.
+
+    Except with ``Policy.EVERY``, it is newer than all items before it.
+    """
 
     lookup: LookupId
     item: MutableItem
@@ -211,7 +218,7 @@ class ItemFound:
 
 @dataclass(frozen=True, slots=True)
 class ValueFound:
-    """The value whose hash was asked for."""
+    """The value with the requested hash."""
 
     lookup: LookupId
     value: Encoded
@@ -220,7 +227,7 @@ class ValueFound:
 
 @dataclass(frozen=True, slots=True)
 class PeersFound:
-    """Peers that this look-up has not reported yet. Anyone may have announced any address."""
+    """Peers that this look-up has not reported yet. They are unverified: anybody can announce any address."""
 
     lookup: LookupId
     peers: tuple[SocketAddr, ...]
@@ -229,11 +236,11 @@ class PeersFound:
 
 @dataclass(frozen=True, slots=True)
 class WriteReport:
-    """What the nodes that were to store said."""
+    """Results of the nodes that should store something."""
 
     stored: int
     conflicts: int
-    """CAS mismatches and other values with the same seq (301, 302)."""
+    """CAS mismatches (301), and items with the same seq but another value (302)."""
     not_most_recent: int
     refused: int
     """Other errors."""
@@ -241,7 +248,7 @@ class WriteReport:
 
     @property
     def outcome(self) -> WriteOutcome:
-        """The majority's verdict; nodes that say nothing have no vote."""
+        """The majority's result. Nodes that did not answer are not counted."""
         if self.stored > self.conflicts + self.not_most_recent:
             return WriteOutcome.STORED
         if self.conflicts or self.not_most_recent:
@@ -252,7 +259,7 @@ class WriteReport:
 
 @dataclass(frozen=True, slots=True)
 class LookupReport:
-    """How a look-up went."""
+    """Result and statistics of a look-up."""
 
     target: Target
     ending: Ending
@@ -260,17 +267,17 @@ class LookupReport:
     answers: int
     took_s: float
     first_s: float | None
-    """When the first item or peer was there."""
+    """Time until the first item or peer was found."""
     first_depth: int | None
-    """How many answers led to it."""
+    """Number of hops to the node that had it."""
     closest: tuple[NodeInfo, ...]
-    """Nodes that answered, closest first; after a write those that stored."""
+    """Nodes that answered, closest first; after a write, the nodes that stored."""
     write: WriteReport | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class LookupFinished:
-    """The look-up is over; its id is free again."""
+    """The look-up has ended. Its id may be used again."""
 
     lookup: LookupId
     report: LookupReport
@@ -278,7 +285,7 @@ class LookupFinished:
 
 @dataclass(frozen=True, slots=True)
 class PublicAddressVoted:
-    """Three networks and a majority agree on how they see us; ``port`` is None where they differ on it."""
+    """The vote has a new public address. ``port`` is None if nodes see us at different ports."""
 
     host: str
     port: int | None
@@ -286,26 +293,26 @@ class PublicAddressVoted:
 
 @dataclass(frozen=True, slots=True)
 class ModeChanged:
-    """Whether we serve others now."""
+    """Whether the node answers queries now."""
 
     is_serving: bool
 
 
 @dataclass(frozen=True, slots=True)
 class NodeIdChanged:
-    """Our id follows our public address (BEP 42)."""
+    """Our node id changed, because our public address did (BEP 42)."""
 
     node_id: DhtNodeId
 
 
 @dataclass(frozen=True, slots=True)
 class BootstrapWanted:
-    """Nobody is left to ask: resolve the bootstrap hosts and give them in with ``AddNodes``."""
+    """No known node answers: resolve the bootstrap hosts and pass them in by ``AddNodes``."""
 
 
 @dataclass(frozen=True, slots=True)
 class OtherFamilyHeard:
-    """Nodes of the other address family, for that family's core: ``AddNodes``."""
+    """Nodes of the other address family, to be passed to that family's core by ``AddNodes``."""
 
     addrs: tuple[SocketAddr, ...]
 
@@ -321,6 +328,6 @@ Notice: TypeAlias = (
     | BootstrapWanted
     | OtherFamilyHeard
 )
-"""Everything that is not a datagram."""
+"""Every effect that is not a datagram."""
 
 DhtEffect: TypeAlias = SendDatagram | Notice

@@ -1,7 +1,7 @@
-"""Questions under way: which answer belongs to which, and when to stop waiting.
+"""Queries in flight: matches answers to queries and detects timeouts.
 
-A question is *slow* after a short, adaptive time: somebody else is asked as well, its own answer still
-counts. After 3 s it is *dead*.
+After a short, adaptive timeout a query is *slow*: another node is queried as well, but a late answer still
+counts. After 3 s the query is *dead*.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.krpc import TID_BYTES
 
-DEAD_S = 3.0  # mainline-dht.md 2.7; libtorrent waits 15 s, mainline 2 s
-MAX_TRANSACTIONS = 512  # slow ones included: three seconds at the send limit, and some
+DEAD_S = 3.0  # libtorrent waits 15 s, mainline 2 s
+MAX_TRANSACTIONS = 512  # slow ones included: three seconds at the send limit, and a reserve
 
 
 class Fate(Enum):
-    """What time does to a question."""
+    """What a timeout does to a query."""
 
     SLOW = auto()
     DEAD = auto()
 
 
 class Transaction:
-    """One question under way."""
+    """A query in flight."""
 
     __slots__ = ("expected", "is_open", "is_slow", "purpose", "sent_at", "tid", "to")
 
@@ -38,16 +38,16 @@ class Transaction:
         self.tid = tid
         self.to = to
         self.expected = expected
-        """Who should be there; None when only the address is known."""
+        """The node that should answer; None if only the address is known."""
         self.purpose = purpose
-        """What its owner keeps with it."""
+        """Data of the caller."""
         self.sent_at = now
         self.is_slow = False
         self.is_open = True
 
 
 class InFlight:
-    """All open questions of a node."""
+    """All open queries of a node."""
 
     __slots__ = ("_active", "_due", "_open", "_rng", "_serial", "rtt")
 
@@ -64,11 +64,14 @@ class InFlight:
 
     @property
     def active(self) -> int:
-        """How many are neither answered nor slow: the load that we put on the network right now."""
+        """Number of queries that are neither answered nor slow: the load that we put on the network now."""
         return self._active
 
     def open(self, to: SocketAddr, expected: NodeInfo | None, purpose: object, now: float) -> Transaction:
-        """Begin a question to ``to`` and give it an unguessable id; never beyond ``MAX_TRANSACTIONS``."""
+        """Start a query to ``to`` with a random transaction id.
+
+        The caller must not open more than ``MAX_TRANSACTIONS``.
+        """
         while (tid := self._rng.getrandbits(8 * TID_BYTES).to_bytes(TID_BYTES, "big")) in self._open:
             pass
         transaction = self._open[tid] = Transaction(tid, to, expected, purpose, now)
@@ -77,7 +80,7 @@ class InFlight:
         return transaction
 
     def take(self, tid: bytes, sender: SocketAddr, now: float) -> Transaction | None:
-        """Return and close the question that this answers; None for an answer that nobody asked for."""
+        """Return and close the query that this answers; None if there is no such query."""
         transaction = self._open.get(tid)
         if transaction is None or transaction.to != sender:
             return None
@@ -86,14 +89,14 @@ class InFlight:
         return transaction
 
     def deadline(self) -> float:
-        """Return when the next question becomes slow or dead."""
+        """Return when the next query becomes slow or dead."""
         due = self._due
         while due and not due[0][2].is_open:
             heapq.heappop(due)
         return due[0][0] if due else inf
 
     def expire(self, now: float) -> list[tuple[Transaction, Fate]]:
-        """Return whose time has come, in order; the dead are closed."""
+        """Return the queries that became slow or dead, in order. Dead ones are closed."""
         found = []
         while self.deadline() <= now:
             transaction = heapq.heappop(self._due)[2]
@@ -108,7 +111,10 @@ class InFlight:
         return found
 
     def stretch(self, lag_s: float, grace_s: float) -> None:
-        """We slept for ``lag_s``; answers lie in the socket perhaps, so nobody is late for ``grace_s``."""
+        """Extend all timeouts after our process was suspended for ``lag_s``.
+
+        Answers may still wait in the socket, so no query times out for ``grace_s``.
+        """
         for transaction in self._open.values():
             transaction.sent_at += lag_s
         self._due = [(at + lag_s + grace_s, serial, transaction) for at, serial, transaction in self._due]
@@ -122,5 +128,5 @@ class InFlight:
         self._active -= not transaction.is_slow
         del self._open[transaction.tid]
         if not self._open:
-            self._open.clear()  # gives the memory of a busy moment back
+            self._open.clear()  # frees the memory that a burst of queries took
             self._due.clear()

@@ -1,7 +1,7 @@
-"""How much we send to whom, and whom we answer.
+"""Rate limits for the datagrams that we send and for the queries that we answer.
 
-libtorrent bans an IP address that sends it more than 50 datagrams in 10 s; anacrolix and others have limits
-of their own. So what goes to one address is counted exactly, in sliding windows.
+libtorrent bans an IP address that sends it more than 50 datagrams in 10 s, and anacrolix and others have
+similar limits. So datagrams to one address are counted exactly, in sliding windows.
 """
 
 from __future__ import annotations
@@ -13,23 +13,26 @@ from kukuri_sidecar.proto.dht.config import DhtConfig
 
 SHORT_S = 1.0
 LONG_S = 10.0
-MAX_HOSTS = 2_048  # that we sent to in the last 10 s; the global limits allow about 1,300
-MAX_SOURCES = 1_024  # that asked us in the last 10 s; others wait for the next window
+MAX_HOSTS = 2_048  # hosts that we sent to in the last 10 s; the global limits allow about 1,300
+MAX_SOURCES = 1_024  # hosts that queried us in the last 10 s; more must wait for the next window
 MAX_BLOCKED = 1_024
 
 
 class SendLimits:
-    """Our datagrams: a budget for all queries, and windows per IP address for everything."""
+    """Limits on our datagrams: a token bucket for all queries, and sliding windows per IP address.
+
+    The windows count answers too.
+    """
 
     __slots__ = ("_bucket", "_config", "_sent", "_sweep_at")
 
     def __init__(self, config: DhtConfig) -> None:
-        self._sent: dict[str, list[float]] = {}  # host -> when we sent, the last ``host_per_10_s`` times
+        self._sent: dict[str, list[float]] = {}  # host -> the times of the last ``host_per_10_s`` datagrams
         self._sweep_at = inf
         self.configure(config)
 
     def configure(self, config: DhtConfig) -> None:
-        """Take new limits; what was sent still counts."""
+        """Apply new limits. Datagrams already sent still count."""
         self._config = config
         self._bucket = TokenBucket(config.queries_per_s, config.queries_per_s)
 
@@ -37,12 +40,12 @@ class SendLimits:
         return len(self._sent)
 
     def query_at(self, host: str, now: float) -> float:
-        """Return when a query to ``host`` is allowed: ``now``, or later."""
+        """Return when a query to ``host`` is allowed: ``now`` or later."""
         wait_s = self._bucket.wait_s(now)
         return max(self._host_at(host, now), now + wait_s)
 
     def count_query(self, host: str, now: float) -> None:
-        """A query goes to ``host``; ``query_at`` must have allowed it."""
+        """Count a query to ``host``, which ``query_at`` must have allowed."""
         self._bucket.take(now)
         self._count(host, now)
 
@@ -54,11 +57,11 @@ class SendLimits:
         return True
 
     def deadline(self) -> float:
-        """Return when old entries can be forgotten."""
+        """Return when ``sweep`` can remove old entries."""
         return self._sweep_at
 
     def sweep(self, now: float) -> None:
-        """Forget the hosts that we left alone for 10 s."""
+        """Remove the hosts to which nothing was sent for 10 s."""
         self._sent = {host: times for host, times in self._sent.items() if now < times[-1] + LONG_S}
         self._sweep_at = now + LONG_S if self._sent else inf
 
@@ -82,9 +85,9 @@ class SendLimits:
 
 
 class ServeLimits:
-    """What strangers may have of us: queries per address in windows of 10 s, and bytes for all together.
+    """Limits on answers to others: queries per address in windows of 10 s, and bytes for all together.
 
-    Who goes over its limit is not heard for five minutes, as with libtorrent.
+    As in libtorrent, an address that exceeds its limit is ignored for five minutes.
     """
 
     __slots__ = ("_blocked", "_bytes", "_config", "_counts", "_window_ends")
@@ -96,12 +99,12 @@ class ServeLimits:
         self.configure(config)
 
     def configure(self, config: DhtConfig) -> None:
-        """Take new limits; blocks remain."""
+        """Apply new limits. Blocked addresses stay blocked."""
         self._config = config
         self._bytes = TokenBucket(config.serve_bytes_per_s, 3 * config.serve_bytes_per_s)
 
     def take_query(self, host: str, now: float) -> bool:
-        """Say whether a query from ``host`` is heard, and count it."""
+        """Say whether to process a query from ``host``, and count it."""
         if now >= self._window_ends:
             self._counts.clear()
             self._window_ends = now + LONG_S
@@ -125,13 +128,13 @@ class ServeLimits:
         return self._bytes.take(now, size)
 
     def deadline(self) -> float:
-        """Return when the window can be forgotten."""
+        """Return when ``sweep`` can remove the counts."""
         return self._window_ends if self._counts else inf
 
     def sweep(self) -> None:
-        """Forget the window, which has ended."""
+        """Remove the counts of the window, which has ended."""
         self._counts = {}
 
     def fill(self) -> tuple[int, int]:
-        """Return how many sources are counted, and how many are blocked."""
+        """Return the numbers of counted and of blocked addresses."""
         return len(self._counts), len(self._blocked)

@@ -1,9 +1,9 @@
-"""The walk to the nodes closest to a target (Kademlia's node look-up), with alpha questions on top.
+"""Kademlia's iterative node look-up: finds the nodes closest to a target.
 
-Candidates stand in a list by distance. Up to ``alpha`` questions are under way among the nearest of them:
-those to nodes that have been overtaken do not count, nor do slow ones, so the dead cost nothing but the wait
-for the first. The walk is done when, seen from the target, the ``k`` nearest candidates that are neither slow
-nor failed have answered: slow ones do not block, their late answers still count.
+Candidates are sorted by distance to the target, and the nearest ones are queried first, up to ``alpha`` at a
+time. A query stops counting against ``alpha`` when its node is slow or when nearer candidates turn up, so
+dead nodes cost only the short timeout. The look-up is done when the ``k`` nearest candidates that are neither
+slow nor failed have answered. Late answers of slow nodes still count.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
 
-MAX_CANDIDATES = 200  # a look-up among ten million nodes meets about 150
-MAX_QUESTIONS = 250  # whatever Sybils invent; with 60 % dead an honest look-up takes 90
-MAX_NODES_PER_ANSWER = 20  # mainline's answers; others have 8
-_UNKNOWN_DISTANCE = 1 << ID_BITS  # of a bootstrap node, whose id nobody has told
+MAX_CANDIDATES = 200  # a look-up among ten million nodes finds about 150
+MAX_QUESTIONS = 250  # limit against invented Sybil nodes; an honest look-up with 60 % dead nodes needs 90
+MAX_NODES_PER_ANSWER = 20  # as in mainline's answers; those of others have 8
+_UNKNOWN_DISTANCE = 1 << ID_BITS  # of a bootstrap node, whose id is not known yet
 
 
 class State(Enum):
-    """How far we are with a candidate."""
+    """Progress of the query to a candidate."""
 
     FRESH = auto()
     ASKED = auto()
@@ -37,7 +37,7 @@ class State(Enum):
 
 
 class Candidate:
-    """A node on the way, and what it said."""
+    """A node that a look-up may query, and what it answered."""
 
     __slots__ = (
         "addr", "asked_again", "depth", "distance", "info", "is_repeated", "item_seq", "keeps_ours",
@@ -50,23 +50,23 @@ class Candidate:
         """None for a bootstrap node that has not answered yet."""
         self.distance = distance
         self.depth = depth
-        """How many answers led to it."""
+        """Number of hops that led to it."""
         self.network: str | None = None
-        """The public network whose one place it holds."""
+        """The public network for which it is the only candidate."""
         self.state = State.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
-        """The seq of the item that it keeps at the target."""
+        """The seq of the item that it stores at the target."""
         self.keeps_ours = False
-        """It already stores exactly what we are about to write."""
+        """It already stores exactly the item that we are about to write."""
         self.asked_again = False
-        """It had answered, and has got a second question."""
+        """It had answered and got a second query."""
         self.is_repeated = False
-        """The question was sent twice, for the first may have been lost."""
+        """The query was sent twice, because the first datagram may be lost."""
 
 
 class Goal:
-    """When a walk has met enough."""
+    """Conditions that end a look-up."""
 
     __slots__ = ("beyond", "k", "max_k", "max_questions", "regions")
 
@@ -81,17 +81,18 @@ class Goal:
     ) -> None:
         self.k = k
         self.max_questions = max_questions
-        """Stop asking after so many: few for walks that only want to meet somebody."""
+        """Maximum number of queries; small for look-ups that only fill the routing table."""
         self.max_k = max(k, max_k)
-        """Of at most so many are the next two demanded:"""
+        """Number of answering nodes that is always enough, even if ``beyond`` or ``regions`` is not
+        reached."""
         self.beyond = beyond
-        """Go on to this distance, where an honest network would have its k-th node,"""
+        """Continue to this distance, where an honest network has its k-th node."""
         self.regions = regions
-        """and until the answering nodes lie in so many /6 networks."""
+        """Continue until the answering nodes are in this many /6 networks."""
 
 
 class Lookup:
-    """One walk. Call ``advance`` after every change, then ask for ``is_done`` and ``wake_at``."""
+    """One look-up. Call ``advance`` after every change, then check ``is_done`` and ``wake_at``."""
 
     __slots__ = (
         "_addrs", "_distances", "_goal", "_networks", "_one_per_network", "_order", "_own_id",
@@ -111,25 +112,25 @@ class Lookup:
         self.answers = 0
         self.is_done = False
         self.wake_at = inf
-        """When a candidate that had to wait for a send limit may be asked."""
+        """When a candidate that a send limit has delayed may be queried."""
 
     def __len__(self) -> int:
         return len(self._order)
 
     @property
     def is_exhaustive(self) -> bool:
-        """It did not stop for having asked too many: its closest nodes are the network's."""
+        """Whether it ended before the query limit, so that it has found the network's closest nodes."""
         return self.questions < self._goal.max_questions
 
-    # --- whom to ask -----------------------------------------------------------------------------------
+    # --- candidates ------------------------------------------------------------------------------------
 
     def add(self, info: NodeInfo, depth: int = 0) -> None:
-        """Take a node that we know, or were told of."""
+        """Add a node that we know or that another node reported."""
         if info.node_id != self._own_id:
             self._add(Candidate(info.addr, info, key_of(info.node_id) ^ self._target_key, depth))
 
     def add_address(self, addr: SocketAddr) -> None:
-        """Take a node whose id we do not know: it is asked when there is nobody better."""
+        """Add a node with an unknown id. It is queried after all nodes with a known id."""
         self._add(Candidate(addr, None, _UNKNOWN_DISTANCE, 0))
 
     def _add(self, candidate: Candidate) -> None:
@@ -148,14 +149,14 @@ class Lookup:
             self._forget_farthest()
 
     def advance(self, alpha: int, claim: Callable[[str], float], now: float) -> list[Candidate]:
-        """Return whom to ask now, closest first; the caller sends at once.
+        """Return the candidates to query now, closest first. The caller must send at once.
 
-        ``claim`` says when a host may be asked, and if that is now, takes it for done.
+        ``claim`` returns when a host may be queried. If that is now, it also counts the query.
         """
         chosen: list[Candidate] = []
         answered = under_way = 0
         regions: set[str] = set()
-        blocked = False  # something nearer is still open
+        blocked = False  # a nearer candidate has not answered yet
         self.wake_at = inf
         for candidate in self._order:
             state = candidate.state
@@ -179,17 +180,17 @@ class Lookup:
                 under_way += 1
                 self.questions += 1
                 chosen.append(candidate)
-        # Nobody left to ask, and not one answer: the slow ones are all we have.
+        # If all candidates were queried and none has answered, wait for the slow ones.
         self.is_done = not blocked and (answered > 0 or not self._has_slow())
         return chosen
 
-    # --- what became of a question ---------------------------------------------------------------------
+    # --- results of queries ----------------------------------------------------------------------------
 
     def answered(self, candidate: Candidate, info: NodeInfo, nodes: Iterable[NodeInfo]) -> None:
-        """It answered, in time or late, as ``info``, and told of ``nodes``."""
+        """Process an answer, which may be late. The node has the identity ``info`` and reported ``nodes``."""
         self.answers += candidate.state is not State.ANSWERED and not candidate.asked_again
         candidate.state = State.ANSWERED
-        if info != candidate.info:  # a bootstrap node, or one that has changed its id
+        if info != candidate.info:  # a bootstrap node, or a node that changed its id
             at = self._order.index(candidate)
             del self._order[at], self._distances[at]
             candidate.info, candidate.distance = info, key_of(info.node_id) ^ self._target_key
@@ -200,22 +201,22 @@ class Lookup:
             addr = told.addr
             if addr in self._addrs or addr.is_ipv6 is not teller.is_ipv6 or not is_usable(addr.host):
                 continue
-            # From the public network nobody sends us into our own.
+            # A node on the public internet must not direct our queries into a private network.
             if teller_is_local or not is_local(addr.host):
                 self.add(told, depth)
 
     def slowed(self, candidate: Candidate) -> None:
-        """It has not answered in time; perhaps it will."""
+        """Mark a candidate that did not answer in time. It may still answer."""
         if candidate.state is State.ASKED:
             candidate.state = State.ANSWERED if candidate.asked_again else State.SLOW
 
     def failed(self, candidate: Candidate) -> None:
-        """It refused, or it will not answer any more."""
+        """Mark a candidate that sent an error, or whose query timed out for good."""
         if candidate.state is not State.ANSWERED:
             candidate.state = State.ANSWERED if candidate.asked_again else State.FAILED
 
     def reopen(self, candidate: Candidate) -> None:
-        """It answered and is asked once more; whatever comes of that, it has answered."""
+        """Mark an answered candidate as queried again. Whatever the result, it counts as answered."""
         candidate.state = State.ASKED
         candidate.asked_again = True
         self.questions += 1
@@ -225,7 +226,7 @@ class Lookup:
         return [candidate for candidate in self._order if candidate.state is State.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
-        """Return the nodes that answered, as far as the goal reaches, closest first."""
+        """Return the closest nodes that answered, as many as the goal requires, closest first."""
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:
@@ -235,10 +236,10 @@ class Lookup:
                     break
         return found
 
-    # --- inside ----------------------------------------------------------------------------------------
+    # --- internal --------------------------------------------------------------------------------------
 
     def _is_enough(self, latest: Candidate, answered: int, regions: set[str]) -> bool:
-        """Take the next nearest node that answered; say whether the goal is reached with it."""
+        """Count the next nearest node that answered; say whether the goal is reached with it."""
         goal = self._goal
         if goal.regions:
             host = latest.addr.host

@@ -1,7 +1,7 @@
-"""Whether we serve: always, never, or once strangers have shown that they can reach us.
+"""Decides whether the node answers queries: always, never, or once it has proved to be reachable.
 
-A node behind a NAT that calls itself a server makes the network slower for all. So ``auto`` begins read-only
-(BEP 43) and serves when, after ten minutes, three networks that we never wrote to have asked us something.
+A node behind a NAT that acts as a server slows the network down for everybody. So ``auto`` starts read-only
+(BEP 43) and serves after ten minutes, if nodes in three networks that we never wrote to have sent us queries.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from kukuri_sidecar.proto.dht.subnets import network_of
 
 UP_S = 600.0
 MIN_STRANGERS = 3
-MAX_CONTACTED = 2_048  # networks; what leaves the list has not been written to for long
+MAX_CONTACTED = 2_048  # networks; the ones that we have not written to for longest are evicted
 
 
 class ModeKeeper:
-    """Decides and remembers; ``is_serving`` changes only in the methods that say so."""
+    """Decides whether the node answers queries. ``is_serving`` changes only in methods that return a bool."""
 
     __slots__ = ("_contacted", "_mode", "_strangers", "_up_at", "is_serving")
 
@@ -27,14 +27,17 @@ class ModeKeeper:
         self.is_serving = mode == "server"
 
     def configure(self, mode: Mode, now: float) -> bool:
-        """Take another mode; say whether ``is_serving`` changed."""
+        """Apply another mode; say whether ``is_serving`` changed."""
         if mode == self._mode:
             return False
         self._mode = mode
         return self.restart(now)
 
     def restart(self, now: float) -> bool:
-        """Our address changed, what was learnt is void; say whether ``is_serving`` changed."""
+        """Test again whether others can reach us, because our address changed.
+
+        Returns whether ``is_serving`` changed.
+        """
         before, self.is_serving = self.is_serving, self._mode == "server"
         self._up_at = now
         self._contacted.clear()
@@ -42,7 +45,10 @@ class ModeKeeper:
         return before != self.is_serving
 
     def contacted(self, host: str) -> None:
-        """We write to ``host``: that it can reach us proves nothing from now on."""
+        """Remember that we wrote to ``host``.
+
+        A NAT then lets its datagrams in, so queries from there no longer prove that we are reachable.
+        """
         if self._mode == "auto" and not self.is_serving:
             network = network_of(host)
             self._contacted.pop(network, None)
@@ -54,7 +60,7 @@ class ModeKeeper:
         return len(self._contacted)
 
     def asked_by(self, host: str, now: float) -> bool:
-        """Somebody at ``host`` asked us; say whether ``is_serving`` changed."""
+        """Count a query from ``host``; say whether ``is_serving`` changed."""
         if self._up_at is None:
             self._up_at = now
         if self._mode != "auto" or self.is_serving:

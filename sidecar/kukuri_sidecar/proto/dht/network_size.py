@@ -1,7 +1,7 @@
-"""How many nodes the network has, judged by how close the closest ones come to a target.
+"""Estimate of the number of nodes in the DHT, from the distances of the closest nodes to a target.
 
-Least squares over the closest n responders (pubky mainline's method): with N nodes the i-th closest is
-expected at i * 2^160 / (N + 1).
+The method is pubky mainline's, a least squares fit over the closest n responders: with N nodes, the i-th
+closest is expected at the distance i * 2^160 / (N + 1).
 """
 
 from __future__ import annotations
@@ -11,21 +11,21 @@ from collections.abc import Sequence
 from kukuri_sidecar.proto.dht.distance import ID_BITS
 from kukuri_sidecar.wire.ids import Target
 
-SAMPLES = 32  # look-ups remembered; the deviation is then about 6 %
+SAMPLES = 32  # look-ups that count; the standard deviation is then about 6 %
 MIN_RESPONDERS = 8
-ASSUMED_NODES = 1_000_000  # before the first sample, so that a cold node does not spray its writes
+ASSUMED_NODES = 1_000_000  # before the first sample, so that a new node does not write to too many nodes
 
 
 class NetworkSize:
-    """The median of the last look-ups: Sybils around one key must not make the network look larger."""
+    """The median estimate of the latest look-ups, which Sybil nodes around one key cannot change."""
 
     __slots__ = ("_samples",)
 
     def __init__(self) -> None:
-        self._samples: dict[Target, float] = {}  # one for each, however often it is looked up
+        self._samples: dict[Target, float] = {}  # one per target, however often it is looked up
 
     def observe(self, target: Target, distances: Sequence[int]) -> None:
-        """Take the ascending distances of a complete look-up's closest nodes; fewer than 8 say nothing."""
+        """Add the ascending distances of a look-up's closest nodes. Fewer than 8 are ignored."""
         if len(distances) < MIN_RESPONDERS:
             return
         squares = sum(i * i for i in range(1, len(distances) + 1))

@@ -1,10 +1,11 @@
-"""The DHT core: ``Engine`` with datagrams instead of messages.
+"""The DHT core: ``Engine`` with an interface of datagrams instead of messages.
 
     core = DhtCore(is_v6=False, bootstrap=addrs, rng=rng)
-    effects = core.on_deadline(now)                     # the first walk home
+    effects = core.on_deadline(now)                     # starts the bootstrap
     effects = core.handle(GetMutable(LookupId(1), key), now)
 
-Feed it datagrams, commands and the time; do what it returns, in order. Remote input never raises.
+Pass it datagrams, commands and the time, and carry out the returned effects in order. Remote input never
+raises.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ from kukuri_sidecar.proto.dht.events import (
     Datagram,
     DhtEffect,
     DhtInput,
-    LookAround,
     NetworkChanged,
+    ProbeConnectivity,
     PublicAddressSeen,
     Reconfigure,
     SendDatagram,
@@ -40,8 +41,8 @@ from kukuri_sidecar.wire.krpc_encode import encode
 class DhtCore:
     """A node of the Mainline DHT for one address family: ``Core[DhtInput, DhtEffect]``.
 
-    ``bootstrap`` lists addresses to ask when nobody else is known; an own list makes a network of one's own.
-    ``storage`` may be shared by the cores of both families.
+    ``bootstrap`` lists the addresses to query when no other nodes are known; other addresses than the usual
+    ones make a separate network. The cores of both address families may share one ``storage``.
     """
 
     def __init__(
@@ -65,7 +66,7 @@ class DhtCore:
         )
 
     def handle(self, event: DhtInput, now: float) -> list[DhtEffect]:
-        """Take one event; return what must be done, in order."""
+        """Process one event; return the effects to carry out, in order."""
         match event:
             case Datagram(sender, data):
                 try:
@@ -75,31 +76,36 @@ class DhtCore:
                     return []
                 return _encoded(self._engine.receive(sender, message, len(data), now))
             case (
-                Cancel() | AddNodes() | PublicAddressSeen() | NetworkChanged() | LookAround() | Reconfigure()
+                Cancel()
+                | AddNodes()
+                | PublicAddressSeen()
+                | NetworkChanged()
+                | ProbeConnectivity()
+                | Reconfigure()
             ):
                 return _encoded(self._engine.control(event, now))
             case _:
                 return _encoded(self._engine.command(event, now))
 
     def deadline(self) -> float:
-        """Return the next time ``on_deadline`` wants to run; in the past for a new core."""
+        """Return the next time at which ``on_deadline`` must run. For a new core it is in the past."""
         return self._engine.deadline()
 
     def on_deadline(self, now: float) -> list[DhtEffect]:
-        """Let time pass up to ``now``; return what must be done, in order."""
+        """Process everything that is due at ``now``; return the effects to carry out, in order."""
         return _encoded(self._engine.on_deadline(now))
 
     def saved(self, now: float) -> SavedNode:
-        """Return what the next core should be given as ``saved``."""
+        """Return the state to pass to the next core as ``saved``."""
         return self._engine.saved(now)
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of those who were asked since anybody answered, and are late."""
+        """Some of the hosts that did not answer in time, while no other node answered either."""
         return self._engine.silent_hosts
 
     def status(self, now: float) -> DhtStatus:
-        """Return counters and fill levels."""
+        """Return counters and the use of all limits."""
         engine = self._engine
         good = sum(contact.is_good(now) for contact in engine.table)
         return DhtStatus(

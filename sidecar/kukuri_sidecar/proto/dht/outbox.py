@@ -1,4 +1,4 @@
-"""Where the parts of a node put what must happen: messages to send and notices for whoever owns the node."""
+"""Queue in which the parts of a DHT node collect effects: messages to send and notices for its owner."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kukuri_sidecar.wire.krpc import Error, Query, Response
 
 
 class SendMessage(NamedTuple):
-    """A message for the codec and then the socket."""
+    """A message to encode and send."""
 
     to: SocketAddr
     message: Query | Response | Error
@@ -19,8 +19,8 @@ class SendMessage(NamedTuple):
 Outgoing: TypeAlias = SendMessage | Notice
 
 
-class Outbox:
-    """Effects in the order in which they were decided."""
+class EngineOutbox:
+    """Effects in the order in which they were added."""
 
     __slots__ = ("_effects",)
 
@@ -28,14 +28,14 @@ class Outbox:
         self._effects: list[Outgoing] = []
 
     def send(self, to: SocketAddr, message: Query | Response | Error) -> None:
-        """Have ``message`` sent."""
+        """Add a message to send."""
         self._effects.append(SendMessage(to, message))
 
     def tell(self, notice: Notice) -> None:
-        """Have the owner told."""
+        """Add a notice for the owner."""
         self._effects.append(notice)
 
     def drain(self) -> list[Outgoing]:
-        """Hand everything over."""
+        """Remove and return all effects."""
         effects, self._effects = self._effects, []
         return effects

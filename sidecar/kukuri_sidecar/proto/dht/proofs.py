@@ -1,7 +1,7 @@
-"""Whose address is proven: who answered us or used a token of ours, receives what is sent there.
+"""Validated addresses: of nodes that answered a query of ours or returned one of our tokens.
 
-Others might be the victims of somebody who forges their address, and get no more than three times the bytes
-of the question (trust.md D4).
+Any other source address may be forged. To avoid amplification attacks, an answer to it has at most three
+times the bytes of the query.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ MAX_PROVEN = 512
 PROVEN_S = 600.0  # as long as a token
 
 
-class Proofs:
-    """Addresses that have proven themselves of late, beside those in the routing table."""
+class ValidatedAddresses:
+    """Recently validated addresses. Those in the routing table are not repeated here."""
 
     __slots__ = ("_proven",)
 
@@ -24,13 +24,13 @@ class Proofs:
         return len(self._proven)
 
     def add(self, addr: SocketAddr, now: float) -> None:
-        """``addr`` has proven itself."""
+        """Record that ``addr`` is validated."""
         self._proven.pop(addr, None)
         self._proven[addr] = now + PROVEN_S
         if len(self._proven) > MAX_PROVEN:
             del self._proven[next(iter(self._proven))]
 
     def holds(self, addr: SocketAddr, now: float) -> bool:
-        """Say whether ``addr`` has proven itself in the last ten minutes."""
+        """Say whether ``addr`` was validated in the last ten minutes."""
         expires_at = self._proven.get(addr)
         return expires_at is not None and now < expires_at

@@ -1,8 +1,9 @@
-"""Contacts by shared prefix with our id (BEP 5 "Routing Table"): 8 per bucket, more in the far ones.
+"""The routing table (BEP 5): contacts in buckets by the length of the prefix that they share with our id.
 
-Only who has answered us is a contact. The far buckets hold 128, 64, 32 and 16, as libtorrent's, because
-every look-up starts there. Long-lived contacts stay; a full bucket lets in who replaces a failing one,
-complies with BEP 42 where another does not, or is much faster. Others wait as spares until there is room.
+Only nodes that have answered us become contacts. A bucket holds 8; the four farthest hold 128, 64, 32 and 16,
+as in libtorrent, because every look-up starts there. In a full bucket a new node replaces only a failing
+contact, one that violates BEP 42 when the new node does not, or a much slower one. Other nodes are kept as
+spares.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ BUCKET_SIZES = (128, 64, 32, 16)  # libtorrent's extended routing table
 BUCKET_SIZE = 8  # BEP 5: K
 MAX_SPARES = 8  # per bucket
 FRESH_S = 900.0  # BEP 5: a node is good for 15 minutes after its last answer
-RECHECK_S = 60.0  # pause before a contact that we asked in vain is asked again
-MAX_FAILURES = 3  # unanswered in a row; then it goes, with a spare at hand after the first
-SLOW_S = 0.3  # a contact may lose its place to one that is twice as fast, if it is slower than this
+RECHECK_S = 60.0  # pause before a contact that did not answer is pinged again
+MAX_FAILURES = 3  # timeouts in a row after which a contact is removed; one is enough if there is a spare
+SLOW_S = 0.3  # a contact slower than this can be replaced by one that is twice as fast
 
 
 class Contact:
@@ -30,29 +31,29 @@ class Contact:
 
     __slots__ = ("check_at", "failures", "info", "rtt_s")
     is_secure = True
-    """BEP 42 allows its id at its address."""
+    """BEP 42 allows this id at this address."""
 
     def __init__(self, info: NodeInfo, now: float, rtt_s: float) -> None:
         self.info = info
         self.rtt_s = rtt_s
         self.failures = 0
         self.check_at = now + FRESH_S
-        """When it stops being good; asked then."""
+        """When it stops being good and is pinged."""
 
     def is_good(self, now: float) -> bool:
-        """Say whether it answered in the last 15 minutes and every time since."""
+        """Say whether it answered in the last 15 minutes and has not failed since."""
         return not self.failures and now < self.check_at
 
 
 class InsecureContact(Contact):
-    """One whose id BEP 42 does not allow. A class, for a slot would take 16 bytes of each of 100 contacts."""
+    """A contact whose id violates BEP 42. This is a class because a slot would take 16 bytes per contact."""
 
     __slots__ = ()
     is_secure = False
 
 
 class RoutingTable:
-    """The contacts around one id. Bounded by 160 buckets: 240 contacts in the first four, 8 in each other."""
+    """The contacts around one id, in at most 160 buckets: the first four hold 240 contacts, all others 8."""
 
     __slots__ = ("_buckets", "_contacts_per_host", "_own_key", "_spares", "own_id")
 
@@ -60,8 +61,8 @@ class RoutingTable:
         self.own_id = own_id
         self._own_key = key_of(own_id)
         self._contacts_per_host = contacts_per_host
-        self._buckets: list[list[Contact]] = []  # by the number of bits shared with us
-        self._spares: dict[int, tuple[NodeInfo, ...]] = {}  # the same, where there are any; latest last
+        self._buckets: list[list[Contact]] = []  # index: the number of leading bits shared with our id
+        self._spares: dict[int, tuple[NodeInfo, ...]] = {}  # by bucket index, if there are any; latest last
 
     def __len__(self) -> int:
         return sum(map(len, self._buckets))
@@ -78,10 +79,10 @@ class RoutingTable:
                     return contact
         return None
 
-    # --- what happens to nodes -------------------------------------------------------------------------
+    # --- updates ---------------------------------------------------------------------------------------
 
     def confirm(self, info: NodeInfo, now: float, rtt_s: float) -> None:
-        """``info`` answered us: it is a contact, if there is room for it."""
+        """Add or refresh ``info``, which has answered us, if there is room for it."""
         index = self._index(info.node_id)
         if index == ID_BITS:
             return
@@ -96,7 +97,7 @@ class RoutingTable:
                     contact.check_at = now + FRESH_S
                     return
                 if contact.is_good(now):
-                    return  # somebody else claims the id
+                    return  # another node claims the same id
                 bucket.remove(contact)
                 break
         if not self._admits(bucket, info):
@@ -113,7 +114,7 @@ class RoutingTable:
         self._drop_spare(index, info)
 
     def hear(self, info: NodeInfo) -> bool:
-        """Keep ``info``, of whom we were told or who asked us, as a spare; say whether a ping is worth it."""
+        """Store a node that queried us or was reported to us as a spare; say whether to ping it."""
         bucket = self._bucket_of_stranger(info.node_id)
         if bucket is None:
             return False
@@ -121,12 +122,12 @@ class RoutingTable:
         return _has_place(bucket) and self._admits(bucket, info)
 
     def has_place(self, info: NodeInfo) -> bool:
-        """Say what ``hear`` would say, and keep nothing."""
+        """Return what ``hear`` would return, without storing the node."""
         bucket = self._bucket_of_stranger(info.node_id)
         return bucket is not None and _has_place(bucket) and self._admits(bucket, info)
 
     def fail(self, info: NodeInfo, now: float) -> None:
-        """``info`` did not answer. With a spare at hand its place is free at once, else after three times."""
+        """Count a timeout of ``info``. After three in a row, or one if there is a spare, it is removed."""
         index, contact = self._index(info.node_id), self.find(info)
         self._drop_spare(index, info)
         if contact is not None:
@@ -136,23 +137,23 @@ class RoutingTable:
                 self._buckets[index].remove(contact)
 
     def forget(self, info: NodeInfo) -> None:
-        """Somebody else answers at the address of ``info``."""
+        """Remove ``info``, because another node answers at its address."""
         contact = self.find(info)
         if contact is not None:
             self._buckets[self._index(info.node_id)].remove(contact)
 
     def move(self, own_id: DhtNodeId, now: float) -> None:
-        """We have another id: sort the contacts around it; whoever finds no room is forgotten."""
+        """Sort the contacts around our new id. Those that find no room are dropped."""
         contacts = [contact for contact in self if not contact.failures]
         self.own_id, self._own_key = own_id, key_of(own_id)
         self._buckets, self._spares = [], {}
         for contact in contacts:
             self.confirm(contact.info, now, contact.rtt_s)
 
-    # --- what is asked of the table --------------------------------------------------------------------
+    # --- queries ---------------------------------------------------------------------------------------
 
     def closest(self, key: int, count: int) -> list[Contact]:
-        """Return up to ``count`` contacts, closest to ``key`` first; failing ones only if others are few."""
+        """Return up to ``count`` contacts, closest to ``key`` first. Failing ones only fill up the list."""
         found: list[Contact] = []
         for dubious in (False, True):
             for group in self._groups(key):
@@ -168,7 +169,7 @@ class RoutingTable:
         return min(self, key=lambda contact: contact.check_at, default=None)
 
     def take_spare(self) -> NodeInfo | None:
-        """Take a spare out of a bucket with room, the latest of the farthest such bucket."""
+        """Remove and return the latest spare of the farthest bucket that has room."""
         for index in sorted(self._spares):
             if index >= len(self._buckets) or len(self._buckets[index]) < BUCKET_SIZE:
                 spare = self._spares[index][-1]
@@ -177,22 +178,25 @@ class RoutingTable:
         return None
 
     def sparse_prefix(self) -> int | None:
-        """Return the farthest bucket that is not half full, if nearer ones have contacts: refresh it."""
+        """Return the farthest bucket that is less than half full and needs a refresh; None if there is none.
+
+        The nearest bucket does not count, because few nodes are that close to us.
+        """
         for index, bucket in enumerate(self._buckets[:-1]):
             if 2 * len(bucket) < BUCKET_SIZE:
                 return index
         return None
 
-    # --- inside ----------------------------------------------------------------------------------------
+    # --- internal --------------------------------------------------------------------------------------
 
     def _index(self, node_id: DhtNodeId) -> int:
         return shared_bits(self._own_key, key_of(node_id))
 
     def _groups(self, key: int) -> Iterator[list[Contact]]:
-        """Yield all contacts in groups, each wholly closer to ``key`` than the next.
+        """Yield all contacts in groups, each of which is entirely closer to ``key`` than the next.
 
-        Who shares more bits with the target than we do; then everybody nearer to us than that, all of whom
-        share exactly as many as we do; then the buckets that share ever fewer.
+        First come the contacts that share more bits with the key than our id does, then all contacts nearer
+        to us, which share exactly as many bits as our id, then the buckets that share fewer and fewer.
         """
         index = shared_bits(self._own_key, key)
         if index < len(self._buckets):
@@ -201,9 +205,10 @@ class RoutingTable:
         yield from reversed(self._buckets[:index])
 
     def _admits(self, bucket: list[Contact], info: NodeInfo) -> bool:
-        """Say whether there may be one more of its network, and of its address: eight that comply, else one.
+        """Say whether the limits per network and per address allow ``info``.
 
-        Who is not admitted must not be pinged for it either: two such nodes would ping each other for ever.
+        An address may have eight contacts that comply with BEP 42, otherwise one. A node that is not admitted
+        must not be pinged for the table either: two such nodes would ping each other for ever.
         """
         host, count = info.addr.host, 0
         if _is_crowded(bucket, host):
@@ -214,7 +219,7 @@ class RoutingTable:
         return count < (self._contacts_per_host if is_secure(info.node_id, host) else 1)
 
     def _bucket_of_stranger(self, node_id: DhtNodeId) -> list[Contact] | None:
-        """Return where the id belongs; None when it is our own or a contact's."""
+        """Return the bucket to which the id belongs; None if it is our own id or a contact's."""
         index = self._index(node_id)
         bucket = self._buckets[index] if index < len(self._buckets) else []
         is_known = index == ID_BITS or any(contact.info.node_id == node_id for contact in bucket)
@@ -238,7 +243,10 @@ def _size(index: int) -> int:
 
 
 def _is_crowded(bucket: list[Contact], host: str) -> bool:
-    """Say whether a public /24 or /64 has its one place in ``bucket`` (libtorrent: restrict_routing_ips)."""
+    """Say whether ``bucket`` already has a contact in the public /24 or /64 of ``host``.
+
+    libtorrent has the same rule: restrict_routing_ips.
+    """
     if is_local(host):
         return False
     network = network_of(host)
@@ -250,7 +258,7 @@ def _has_place(bucket: list[Contact]) -> bool:
 
 
 def _loser(contacts: list[Contact], newcomer: Contact) -> Contact | None:
-    """Return who must make room: the most failing one, else an insecure one, else a slow one."""
+    """Return the contact to replace: the most failing one, else an insecure one, else a slow one."""
     worst = max(contacts, key=lambda contact: contact.failures)
     if worst.failures:
         return worst

@@ -1,7 +1,7 @@
-"""Node ids bound to addresses (BEP 42): the first 21 bits follow from the IP address and 3 random bits.
+"""Node ids bound to IP addresses (BEP 42): the first 21 bits are derived from the address and 3 random bits.
 
-So an address can have 8 ids, and nobody can choose to sit next to a given target. Enforced softly: compliant
-nodes are preferred, others are served.
+So one address has only 8 possible prefixes, and an attacker cannot place nodes next to a chosen target. The
+rule is not strictly enforced: compliant nodes are preferred, others are still served.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ BOUND_BITS = 21
 
 _MASK_V4 = 0x030F3FFF
 _MASK_V6 = 0x0103070F1F3F7FFF  # of the first 8 bytes
-_CASTAGNOLI = 0x82F63B78  # reflected
+_CASTAGNOLI = 0x82F63B78  # the CRC-32C polynomial, bits reversed
 
 
 def _table() -> tuple[int, ...]:
@@ -41,13 +41,13 @@ def crc32c(data: bytes) -> int:
 
 
 def is_secure(node_id: DhtNodeId, host: str) -> bool:
-    """Say whether ``node_id`` may be used at ``host``; at local addresses any may."""
+    """Say whether BEP 42 allows ``node_id`` at ``host``. Local addresses allow any id."""
     prefix = int.from_bytes(node_id[:3], "big") >> 24 - BOUND_BITS
     return is_local(host) or prefix == _bound_prefix(host, node_id[-1])
 
 
 def make_node_id(host: str | None, rng: Rng) -> DhtNodeId:
-    """Return a random id; for a known public ``host`` one that complies."""
+    """Return a random id, which complies with BEP 42 if a public ``host`` is given."""
     key = rng.getrandbits(ID_BITS)
     if host is not None and not is_local(host):
         free = ID_BITS - BOUND_BITS

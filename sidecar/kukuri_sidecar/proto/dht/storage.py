@@ -1,6 +1,7 @@
-"""What we keep for others: items (BEP 44) for two hours, announced peers (BEP 5) for half an hour.
+"""Storage for other nodes: items (BEP 44) for two hours, announced peers (BEP 5) for half an hour.
 
-Both stores are full at a fixed number; then what is farthest from our id goes, for others keep that too.
+Both stores have a maximum number of entries. When one is full, it evicts the entry farthest from our id,
+because nodes closer to it store it as well.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from kukuri_sidecar.wire.krpc import ErrorCode
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
 ITEM_S = 7_200.0  # BEP 44: items may expire after two hours
-PEER_S = 1_800.0  # as others do; clients announce every 15 to 30 minutes
+PEER_S = 1_800.0  # as in other implementations; clients announce every 15 to 30 minutes
 SWEEP_S = 60.0
 
 
 class StoredItem(NamedTuple):
-    """A value, with its signed item when it is mutable."""
+    """A stored value. ``item`` is the signed item if it is mutable."""
 
     value: Encoded
     item: MutableItem | None
@@ -44,16 +45,16 @@ class ItemStore:
         return len(self._items)
 
     def get(self, target: Target, now: float) -> StoredItem | None:
-        """Return what is kept at ``target``."""
+        """Return the item stored at ``target``."""
         stored = self._items.get(target)
         return stored if stored is not None and now < stored.expires_at else None
 
     def put_mutable(
         self, item: MutableItem, cas: int | None, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Keep a genuine item, or return why not. The same item again only lives longer.
+        """Store a genuine item, or return an error code. The same item again only extends its lifetime.
 
-        ``cas`` is checked before the seq, as everybody does; it means nothing where nothing is kept.
+        As in other implementations, ``cas`` is checked before the seq and ignored if nothing is stored.
         """
         target = item.target
         stored = self.get(target, now)
@@ -68,15 +69,15 @@ class ItemStore:
     def put_immutable(
         self, target: Target, value: Encoded, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Keep a value under its hash, or return why not."""
+        """Store a value under its hash, or return an error code."""
         return self._keep(target, StoredItem(value, None, now + ITEM_S), own_id)
 
     def sweep(self, now: float) -> None:
-        """Forget what has expired."""
+        """Remove expired items."""
         self._items = {target: stored for target, stored in self._items.items() if now < stored.expires_at}
 
     def shrink(self, limit: int, own_id: DhtNodeId) -> None:
-        """Take another limit; the farthest go."""
+        """Apply another limit. The items farthest from our id are removed first."""
         self.limit = limit
         while len(self._items) > limit:
             del self._items[_farthest(self._items, own_id)]
@@ -106,18 +107,18 @@ class PeerStore:
         self._total = 0
 
     def __len__(self) -> int:
-        """How many infohashes."""
+        """Number of infohashes."""
         return len(self._peers)
 
     @property
     def total(self) -> int:
-        """How many peers of all infohashes together."""
+        """Number of peers of all infohashes."""
         return self._total
 
     def announce(
         self, info_hash: Target, peer: SocketAddr, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Keep ``peer``, or return why not. A full infohash loses its oldest announcement."""
+        """Store ``peer``, or return an error code. A full infohash loses its oldest announcement."""
         if info_hash not in self._peers:
             while len(self._peers) >= self.max_infohashes or self._total >= self.max_peers:
                 if not self._peers or not self._lose_farthest(info_hash, own_id):
@@ -145,7 +146,7 @@ class PeerStore:
         return sample(rng, list(self._peers), count) if self._peers else []
 
     def sweep(self, now: float) -> None:
-        """Forget what has expired."""
+        """Remove expired peers."""
         for info_hash, peers in list(self._peers.items()):
             alive = {peer: expires_at for peer, expires_at in peers.items() if now < expires_at}
             if alive:
@@ -157,7 +158,7 @@ class PeerStore:
     def shrink(
         self, max_infohashes: int, max_peers_per_infohash: int, max_peers: int, own_id: DhtNodeId
     ) -> None:
-        """Take other limits; the farthest infohashes and the oldest peers go."""
+        """Apply other limits. The farthest infohashes and the oldest peers are removed first."""
         self.max_infohashes = max_infohashes
         self.max_peers_per_infohash = max_peers_per_infohash
         self.max_peers = max_peers
@@ -177,7 +178,7 @@ class PeerStore:
 
 
 class Storage:
-    """Both stores and their sweep. The cores of both address families may share one."""
+    """Both stores and their clean-up. The cores of both address families may share one."""
 
     __slots__ = ("_sweep_at", "items", "peers")
 
@@ -187,20 +188,20 @@ class Storage:
         self._sweep_at = inf
 
     def touched(self, now: float) -> None:
-        """Something was stored."""
+        """Schedule a sweep, because something was stored."""
         self._sweep_at = min(self._sweep_at, now + SWEEP_S)
 
     def configure(self, config: DhtConfig, own_id: DhtNodeId) -> None:
-        """Take new limits."""
+        """Apply new limits."""
         self.items.shrink(config.max_items, own_id)
         self.peers.shrink(config.max_infohashes, config.max_peers_per_infohash, config.max_peers, own_id)
 
     def deadline(self) -> float:
-        """Return when to ``sweep``."""
+        """Return when ``sweep`` must run."""
         return self._sweep_at
 
     def sweep(self, now: float) -> None:
-        """Forget what has expired."""
+        """Remove everything that has expired."""
         self.items.sweep(now)
         self.peers.sweep(now)
         self._sweep_at = now + SWEEP_S if self.items or self.peers else inf

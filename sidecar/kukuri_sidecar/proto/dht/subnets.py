@@ -1,20 +1,21 @@
-"""Where an address belongs, as far as it matters for trusting strangers: scope, network, region.
+"""Groups IP addresses by scope, network and region, to limit Sybil attacks.
 
-One operator has many ids for free, many addresses of one network for little, and many networks for a lot.
+An attacker gets many node ids for free and many addresses in one network cheaply, but many networks are
+expensive.
 """
 
 from __future__ import annotations
 
 import ipaddress
 
-_LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")  # BEP 42 exempts them, with 172.16/12
+_LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")  # exempt in BEP 42, like 172.16/12
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # fc00::/7
-_REGION_BITS = 2  # of the first octet: a /6, as pubky mainline counts
+_REGION_BITS = 2  # of the first octet: a /6, as in pubky mainline
 
 
 def is_local(host: str) -> bool:
-    """Say whether ``host`` (a canonical literal) is private, link-local or loopback, as BEP 42 means it."""
+    """Say whether ``host`` (a canonical literal) is private, link-local or loopback, as defined in BEP 42."""
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return ip.is_loopback or ip.is_link_local or ip.packed[0] & 0xFE == _UNIQUE_LOCAL
@@ -24,7 +25,7 @@ def is_local(host: str) -> bool:
 
 
 def is_usable(host: str) -> bool:
-    """Say whether one node can be at ``host``: unicast, and not "this host"."""
+    """Say whether a node can have the address ``host``: it must be unicast and not "this host"."""
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return not (ip.is_multicast or ip.is_unspecified or ip.ipv4_mapped)
@@ -32,14 +33,14 @@ def is_usable(host: str) -> bool:
 
 
 def network_of(host: str) -> str:
-    """Return the /24 or /64 of ``host``: what one customer usually controls."""
+    """Return the /24 or /64 of ``host``, which one customer usually controls."""
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:19]
     return host.rpartition(".")[0]
 
 
 def region_of(host: str) -> str:
-    """Return the /6 (IPv4) or /32 (IPv6) of ``host``: what hardly anybody controls many of."""
+    """Return the /6 (IPv4) or /32 (IPv6) of ``host``. Hardly any attacker has addresses in many of them."""
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:9]
     return str(int(host.split(".", 1)[0]) >> _REGION_BITS)

@@ -1,4 +1,4 @@
-"""What look-ups are for: what each asks a node, reads in the answer, and writes in the end."""
+"""The purposes of look-ups: what each one asks, reads in the answers, and writes at the end."""
 
 from __future__ import annotations
 
@@ -27,37 +27,37 @@ from kukuri_sidecar.wire.ids import Target
 from kukuri_sidecar.wire.mutable_item import MutableItem, immutable_target, mutable_target
 
 MAX_PEERS_PER_LOOKUP = 1_000
-MAX_VARIANTS_PER_LOOKUP = 64  # of one item; ours: who may write it may fill as many nodes as a look-up asks
+MAX_VARIANTS_PER_LOOKUP = 64  # of one item; our limit, as an author can store a different one at every node
 
 
 class Task(Protocol):
-    """One purpose of a look-up."""
+    """The purpose of a look-up."""
 
     target: Target
     is_writing: bool
-    """The closest nodes are to store something."""
+    """Whether the closest nodes will be asked to store something."""
     is_satisfied: bool
-    """The policy asks for no more."""
+    """Whether the policy allows the look-up to end now."""
 
     def question(self) -> krpc.Args:
-        """Return what to ask every node."""
+        """Return the query for every node."""
         ...
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return what to ask a node that answered but kept its item back; None as a rule."""
+        """Return another query for a node that answered but withheld its item; usually None."""
         ...
 
     def read(self, candidate: Candidate, response: krpc.Response) -> Notice | None:
-        """Take an answer; return what is new in it."""
+        """Process an answer; return what is new in it."""
         ...
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return what a closest node is to store; None when there is nothing, or it gave no token."""
+        """Return the write for one of the closest nodes; None if there is none or the node sent no token."""
         ...
 
 
 class WalkTask:
-    """Meet nodes."""
+    """Find the nodes closest to a target."""
 
     __slots__ = ("_want", "is_satisfied", "is_writing", "target")
 
@@ -67,21 +67,21 @@ class WalkTask:
         self._want = want
 
     def question(self) -> krpc.Args:
-        """As ``Task``."""
+        """See ``Task``."""
         return krpc.FindNode(self.target, self._want)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """As ``Task``."""
+        """See ``Task``."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> None:
-        """As ``Task``."""
+        """See ``Task``."""
 
     def write(self, candidate: Candidate) -> None:
-        """As ``Task``."""
+        """See ``Task``."""
 
 
 class ItemTask:
-    """Find a mutable item, or put one."""
+    """Find or store a mutable item."""
 
     __slots__ = (
         "_best",
@@ -110,20 +110,20 @@ class ItemTask:
             self._key, self._salt = command.item.public_key, command.item.salt
             self._known_seq, self._policy = command.item.seq, Policy.COMPLETE
         self._best = self._put
-        self._variants: dict[tuple[int, Encoded], None] = {}  # that were reported, for Policy.EVERY
+        self._variants: dict[tuple[int, Encoded], None] = {}  # reported (seq, value) pairs, for Policy.EVERY
         self.target = mutable_target(self._key, self._salt)
         self.is_writing = self._put is not None
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """As ``Task``. Always with a seq: mainline tells the two kinds of items apart by it."""
+        """See ``Task``. It always has a seq, by which mainline tells mutable from immutable items."""
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Ask again who has a seq that we want, but sent no value.
+        """Query a node again that has a seq we want but sent no value.
 
-        One of ours wants our address proven before it sends so much. With seq 0 it may be any node: nothing
-        exceeds the 0 that we asked with.
+        A sidecar withholds a large value until the token has validated our address. If the seq is 0, it may
+        be any node: it sent no value because the seq is not greater than the 0 in our query.
         """
         if response.value is not None or response.seq is None:
             return None
@@ -134,7 +134,7 @@ class ItemTask:
         )
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ItemFound | None:
-        """As ``Task``. A signature is checked once per item: others are compared with the best."""
+        """See ``Task``. A signature is verified only if the item is newer than the best one so far."""
         seq, value, signature = response.seq, response.value, response.signature
         if seq is not None:
             candidate.item_seq = seq
@@ -156,14 +156,14 @@ class ItemTask:
         return ItemFound(self._id, item, candidate.addr)
 
     def _is_news(self, item: MutableItem) -> bool:
-        """Say whether the policy wants an item, if it is genuine."""
+        """Say whether the policy wants this item, provided that it is genuine."""
         if self._policy is Policy.EVERY:
             known = (item.seq, item.value) in self._variants
             return not known and len(self._variants) < MAX_VARIANTS_PER_LOOKUP
         return self._best is None or item.is_newer_than(self._best)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """As ``Task``. Nodes that keep nothing get no ``cas`` (BEP 44 leaves open what they would do)."""
+        """See ``Task``. Nodes that store no item get no ``cas``, because BEP 44 does not define that case."""
         if self._put is None or candidate.token is None:
             return None
         cas = self._cas if candidate.item_seq is not None else None
@@ -171,7 +171,7 @@ class ItemTask:
 
 
 class ValueTask:
-    """Find an immutable value, or put one."""
+    """Find or store an immutable value."""
 
     __slots__ = ("_id", "_put", "is_satisfied", "is_writing", "target")
 
@@ -186,17 +186,17 @@ class ValueTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """As ``Task``."""
+        """See ``Task``."""
         return krpc.Get(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """As ``Task``. Only ours name a seq at an immutable target: they hold the value back."""
+        """See ``Task``. Only a sidecar that withholds the value sends a seq for an immutable target."""
         if self._put is not None or response.value is not None or response.seq is None:
             return None
         return krpc.Get(self.target, token=response.token)
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ValueFound | None:
-        """As ``Task``."""
+        """See ``Task``."""
         value = response.value
         if self._put is not None or value is None or immutable_target(value) != self.target:
             return None
@@ -204,14 +204,14 @@ class ValueTask:
         return ValueFound(self._id, value, candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """As ``Task``."""
+        """See ``Task``."""
         if self._put is None or candidate.token is None:
             return None
         return krpc.PutImmutable(self._put, candidate.token)
 
 
 class PeersTask:
-    """Find who announced an infohash, and perhaps announce ourselves."""
+    """Find the peers of an infohash, and announce ourselves if requested."""
 
     __slots__ = ("_announce", "_id", "_policy", "_seen", "is_satisfied", "is_writing", "target")
 
@@ -225,14 +225,14 @@ class PeersTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """As ``Task``."""
+        """See ``Task``."""
         return krpc.GetPeers(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """As ``Task``."""
+        """See ``Task``."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> PeersFound | None:
-        """As ``Task``."""
+        """See ``Task``."""
         new: dict[SocketAddr, None] = {}
         teller_is_local = is_local(candidate.addr.host)
         for peer in response.peers:
@@ -240,7 +240,7 @@ class PeersTask:
                 break
             if not peer.port or peer in self._seen or not is_usable(peer.host):
                 continue
-            # As with nodes: from the public network nobody sends us into our own.
+            # A node on the public internet must not direct us into a private network.
             if teller_is_local or not is_local(peer.host):
                 new[peer] = None
         if not new:
@@ -250,7 +250,7 @@ class PeersTask:
         return PeersFound(self._id, tuple(new), candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """As ``Task``."""
+        """See ``Task``."""
         announce = self._announce
         if announce is None or candidate.token is None:
             return None

@@ -1,6 +1,7 @@
-"""Write tokens (BEP 5 "Announce Peer"): who holds one can receive at its address, so it may have us store.
+"""Write tokens (BEP 5 "Announce Peer"), which prove that the sender of a put or announce owns its address.
 
-Bound to address and target, valid for 5 to 10 minutes, nothing is kept: secrets follow from the time.
+A token is bound to an IP address and a target and is valid for 5 to 10 minutes. No state is kept per token:
+it is a MAC of address, target and time.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ ROTATE_S = 300.0  # BEP 5: secrets change every five minutes, tokens up to ten m
 
 
 class Tokens:
-    """Makes tokens and knows them again."""
+    """Creates and verifies tokens."""
 
     __slots__ = ("_secret",)
 
@@ -24,11 +25,11 @@ class Tokens:
         self._secret = rng.getrandbits(256).to_bytes(32, "big")
 
     def make(self, host: str, target: Target, now: float) -> bytes:
-        """Return the token that ``host`` needs to write at ``target`` in the next five minutes."""
+        """Return the token with which ``host`` can write at ``target``, for at least five minutes."""
         return self._token(host, target, int(now // ROTATE_S))
 
     def is_valid(self, token: bytes, host: str, target: Target, now: float) -> bool:
-        """Say whether ``host`` got this token for this target in this period or the last."""
+        """Say whether ``host`` got this token for this target in the current or the previous period."""
         period = int(now // ROTATE_S)
         return any(
             hmac.compare_digest(token, self._token(host, target, made)) for made in (period, period - 1)

@@ -1,6 +1,6 @@
-"""What a node does unasked: meet its neighbourhood, fill its table, check its contacts.
+"""Schedule of the routing table's maintenance: bootstrap, bucket refresh, pings to contacts and spares.
 
-A quiet node with 100 contacts sends about ten datagrams a minute.
+An idle node with 100 contacts sends about ten datagrams a minute.
 """
 
 from __future__ import annotations
@@ -14,44 +14,44 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.routing_table import RECHECK_S, Contact, RoutingTable
 from kukuri_sidecar.wire.compact import NodeInfo
 
-WALK_S = 900.0  # BEP 5: what did not change in 15 minutes is refreshed
-JITTER = 0.1  # a network that was started at once must not walk at once (OpenDHT issue 869)
-RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0  # after a walk that met nobody
-WARM_WALKS = 3  # into the far buckets, right after the first walk
-CHECK_SPACING_S = 2.0  # between two pings, or two of the first walks
+WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
+JITTER = 0.1  # keeps nodes that started together from refreshing together (OpenDHT issue 869)
+RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0  # after a bootstrap that no node answered
+WARM_WALKS = 3  # look-ups into the farthest buckets, right after the first one
+CHECK_SPACING_S = 2.0  # between two pings, and between the first look-ups
 
 
 @dataclass(frozen=True, slots=True)
-class WalkHome:
-    """Walk to our own id."""
+class LookUpOwnId:
+    """Look up our own id."""
 
 
 @dataclass(frozen=True, slots=True)
-class WalkInto:
-    """Walk to somewhere in the bucket of this index."""
+class RefreshBucket:
+    """Look up a random id in the bucket with this index."""
 
     index: int
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """Ask a contact that has not answered for long."""
+    """Ping a contact that has not answered for a long time."""
 
     contact: Contact
 
 
 @dataclass(frozen=True, slots=True)
 class Try:
-    """Ask a node that there would be room for."""
+    """Ping a spare for which there is room."""
 
     info: NodeInfo
 
 
-Chore: TypeAlias = WalkHome | WalkInto | Check | Try
+Chore: TypeAlias = LookUpOwnId | RefreshBucket | Check | Try
 
 
 class Upkeep:
-    """When which chore is due. Report back with ``walked_home``."""
+    """Decides which maintenance is due. Call ``walked_home`` after each look-up of our own id."""
 
     __slots__ = ("_check_at", "_failures", "_home_at", "_into_at", "_rng", "_warm_walks")
 
@@ -60,36 +60,36 @@ class Upkeep:
         self.restart(-inf)
 
     def restart(self, now: float) -> None:
-        """Begin anew, with a walk home: at the start, and in another network."""
+        """Start again with a look-up of our own id: at the start, and after a change of network."""
         self._failures = 0
         self._home_at = now
         self._into_at = self._check_at = inf
         self._warm_walks = WARM_WALKS
 
     def deadline(self) -> float:
-        """Return when ``due`` may have a chore."""
+        """Return when ``due`` may return a chore."""
         return min(self._home_at, self._into_at, self._check_at)
 
     def hurry(self, now: float) -> None:
-        """A contact failed or a place became free: look soon."""
+        """Check contacts and spares soon, because a contact failed or there is room for one."""
         self._check_at = min(self._check_at, now + CHECK_SPACING_S)
 
     def due(self, table: RoutingTable, now: float) -> Chore | None:
-        """Return the next chore, None when all is done for now."""
+        """Return the next chore, None if nothing is due."""
         if now >= self._home_at:
             self._home_at = now + self._jittered(WALK_S)
             self._into_at = min(self._into_at, self._home_at)
             self.hurry(now)
-            return WalkHome()
+            return LookUpOwnId()
         if now >= self._into_at:
             self._into_at = now + self._jittered(WALK_S)
             if self._warm_walks:
                 self._warm_walks -= 1
                 if self._warm_walks:
                     self._into_at = now + CHECK_SPACING_S
-                return WalkInto(WARM_WALKS - 1 - self._warm_walks)
+                return RefreshBucket(WARM_WALKS - 1 - self._warm_walks)
             index = table.sparse_prefix()
-            return None if index is None else WalkInto(index)
+            return None if index is None else RefreshBucket(index)
         if now >= self._check_at:
             self._check_at = now + CHECK_SPACING_S
             spare = table.take_spare()
@@ -103,7 +103,10 @@ class Upkeep:
         return None
 
     def walked_home(self, answers: int, now: float) -> bool:
-        """The walk home is over; say whether nobody answered, so that fresh addresses are wanted."""
+        """Process the end of the look-up of our own id.
+
+        Returns True if no node answered; then new bootstrap addresses are needed.
+        """
         if answers == 0:
             self._failures += 1
             self._home_at = now + backoff(

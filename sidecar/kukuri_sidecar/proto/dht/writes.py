@@ -1,6 +1,7 @@
-"""The second half of a put or an announce: every chosen node is told, up to three times.
+"""The write phase of a put or an announce: sends the write to every chosen node, up to three times.
 
-Unlike in the walk, where another node is as good, a lost datagram costs a copy here: so writes are repeated.
+Writes are retransmitted because a lost one means one copy less. Queries of a look-up are not: another node
+will do.
 """
 
 from __future__ import annotations
@@ -15,11 +16,11 @@ from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.krpc import ErrorCode
 
-MAX_SENDS = 3  # mainline-dht.md 2.7: at most two repetitions
+MAX_SENDS = 3
 
 
-class Verdict(Enum):
-    """What one node said."""
+class WriteVerdict(Enum):
+    """The answer of one node."""
 
     STORED = auto()
     CONFLICT = auto()
@@ -29,7 +30,7 @@ class Verdict(Enum):
 
 
 class Write:
-    """One node that is to store."""
+    """The write to one node."""
 
     __slots__ = ("args", "candidate", "is_due", "open", "sends", "verdict")
 
@@ -37,22 +38,22 @@ class Write:
         self.candidate = candidate
         self.args = args
         self.is_due = True
-        """To be sent, again or for the first time."""
+        """It must be sent, for the first time or again."""
         self.sends = 0
         self.open = 0
-        """Sent, and neither answered nor dead."""
-        self.verdict: Verdict | None = None
+        """Number of datagrams in flight, neither answered nor timed out."""
+        self.verdict: WriteVerdict | None = None
 
 
 class WriteRound:
-    """All writes of one look-up. Call ``advance`` after every change, then ask ``is_done``, ``wake_at``."""
+    """All writes of one look-up. Call ``advance`` after every change, then check ``is_done``, ``wake_at``."""
 
     __slots__ = ("_writes", "wake_at")
 
     def __init__(self) -> None:
         self._writes: list[Write] = []
         self.wake_at = inf
-        """When one that had to wait for a send limit may be sent."""
+        """When a write that a send limit has delayed may be sent."""
 
     def __len__(self) -> int:
         return len(self._writes)
@@ -61,16 +62,16 @@ class WriteRound:
         return any(write.candidate is candidate for write in self._writes)
 
     def add(self, candidate: Candidate, args: krpc.Args) -> None:
-        """Have ``candidate`` store."""
+        """Add a write to ``candidate``."""
         self._writes.append(Write(candidate, args))
 
     @property
     def is_done(self) -> bool:
-        """Everybody has spoken, or will not."""
+        """Whether each node has answered or timed out."""
         return all(write.verdict is not None for write in self._writes)
 
     def advance(self, claim: Callable[[str], float], now: float) -> list[Write]:
-        """Return what to send now; the caller sends at once. ``claim`` as in ``Lookup.advance``."""
+        """Return the writes to send now; the caller must send at once. ``claim`` as in ``Lookup.advance``."""
         chosen = []
         self.wake_at = inf
         for write in self._writes:
@@ -86,53 +87,53 @@ class WriteRound:
         return chosen
 
     def stored(self, write: Write) -> None:
-        """The node said yes."""
+        """Process a success."""
         write.open -= 1
-        write.verdict = Verdict.STORED
+        write.verdict = WriteVerdict.STORED
         write.is_due = False
 
     def refused(self, write: Write, code: int) -> None:
-        """The node said no."""
+        """Process an error."""
         args, candidate = write.args, write.candidate
         same_seq = isinstance(args, krpc.PutMutable) and candidate.item_seq == args.item.seq
         write.open -= 1
         write.is_due = False
-        if write.verdict is Verdict.STORED:
-            return  # a repetition, refused because the first was taken
+        if write.verdict is WriteVerdict.STORED:
+            return  # only a repetition was refused: the first write was stored
         if code == ErrorCode.SEQ_TOO_OLD and candidate.keeps_ours:
-            write.verdict = Verdict.STORED  # bittorrent-dht says so to the very item that it keeps
+            write.verdict = WriteVerdict.STORED  # bittorrent-dht sends this error for the very item it has
         elif code == ErrorCode.CAS_MISMATCH or (code == ErrorCode.SEQ_TOO_OLD and same_seq):
-            write.verdict = Verdict.CONFLICT
+            write.verdict = WriteVerdict.CONFLICT
         elif code == ErrorCode.SEQ_TOO_OLD:
-            write.verdict = Verdict.NOT_MOST_RECENT
+            write.verdict = WriteVerdict.NOT_MOST_RECENT
         else:
-            write.verdict = Verdict.REFUSED
+            write.verdict = WriteVerdict.REFUSED
 
     def slowed(self, write: Write) -> None:
-        """No answer in time: send it again, up to three times in all."""
+        """Send a write again that was not answered in time, up to three times in all."""
         write.is_due = write.verdict is None and write.sends < MAX_SENDS
 
     def died(self, write: Write) -> None:
-        """No answer to one sending, for good."""
+        """Process the final timeout of one datagram."""
         write.open -= 1
         if write.verdict is None and not write.open and not write.is_due:
-            write.verdict = Verdict.UNANSWERED
+            write.verdict = WriteVerdict.UNANSWERED
 
     def report(self) -> WriteReport:
-        """Count what was said."""
+        """Count the results."""
         verdicts = [write.verdict for write in self._writes]
         return WriteReport(
-            stored=verdicts.count(Verdict.STORED),
-            conflicts=verdicts.count(Verdict.CONFLICT),
-            not_most_recent=verdicts.count(Verdict.NOT_MOST_RECENT),
-            refused=verdicts.count(Verdict.REFUSED),
-            unanswered=verdicts.count(Verdict.UNANSWERED) + verdicts.count(None),
+            stored=verdicts.count(WriteVerdict.STORED),
+            conflicts=verdicts.count(WriteVerdict.CONFLICT),
+            not_most_recent=verdicts.count(WriteVerdict.NOT_MOST_RECENT),
+            refused=verdicts.count(WriteVerdict.REFUSED),
+            unanswered=verdicts.count(WriteVerdict.UNANSWERED) + verdicts.count(None),
         )
 
     def keepers(self) -> tuple[NodeInfo, ...]:
-        """Return the nodes that stored."""
+        """Return the nodes that stored the item or the announcement."""
         return tuple(
             write.candidate.info
             for write in self._writes
-            if write.verdict is Verdict.STORED and write.candidate.info is not None
+            if write.verdict is WriteVerdict.STORED and write.candidate.info is not None
         )

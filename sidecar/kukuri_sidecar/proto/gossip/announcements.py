@@ -1,4 +1,4 @@
-"""Ids that lazy neighbors are told: each waits a few milliseconds for company, then one frame has all."""
+"""Batching of IHave announcements: ids wait a few milliseconds, then share one frame."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class Announcements:
-    """The queue of one topic. ``due`` is when ``send`` wants to run, ``wait_s`` after the first one came."""
+    """Announcement queue of one topic. ``due`` is when ``send`` must run: ``wait_s`` after the first id."""
 
     __slots__ = ("_ids_per_frame", "_queue", "_topic_id", "_wait_s", "due")
 
@@ -23,19 +23,22 @@ class Announcements:
         self.due = inf
 
     def add(self, to: tuple[EndpointId, ...], message_id: MessageId, hops: int, now: float) -> None:
-        """Announce a payload to each of ``to``, not at once."""
+        """Queue the announcement of a payload to each peer of ``to``."""
         self._queue.append((to, message_id, hops))
         if self.due == inf:
             self.due = now + self._wait_s
 
     def send(self, neighbors: Container[EndpointId], out: list[GossipEffect]) -> None:
-        """Tell those who are still neighbors: one effect for all that get the same ids."""
+        """Send the queued ids to peers that are still neighbors.
+
+        Peers that get the same ids share one effect.
+        """
         queue, self._queue = self._queue, []
         self.due = inf
         batches: dict[tuple[EndpointId, ...], list[tuple[MessageId, int]]] = {}
         for to, message_id, hops in queue:
             batches.setdefault(to, []).append((message_id, hops))
-        parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}  # neighbor -> the batches it is in
+        parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}  # neighbor -> the batches for it
         for to in batches:
             for peer in to:
                 if peer in neighbors:

@@ -1,7 +1,8 @@
-"""Every constant of the gossip core, with where it comes from.
+"""Every constant of the gossip core, with its source.
 
-The defaults are our policy: wire-compatible with upstream and better in its own simulator (tests/sim).
-``UPSTREAM`` is iroh-gossip v0.101.0's policy, for comparison.
+"Upstream" is iroh-gossip v0.101.0, "p. n" a page of the HyParView or PlumTree paper, and "ours" marks what
+only this project has. The defaults are wire-compatible with upstream and do better than its policy in its own
+simulator (``tests/sim``). ``UPSTREAM`` is upstream's policy, for comparison.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ MIN_PROBE_AGE_S = 3.0  # ours
 
 @dataclass(frozen=True, slots=True)
 class MembershipConfig:
-    """HyParView. "p. 9" is the paper, by way of iroh-gossip src/proto/hyparview.rs:197-222."""
+    """HyParView parameters. "p. 9" is the paper, as cited in iroh-gossip src/proto/hyparview.rs:197-222."""
 
     active_view: int = 5  # p. 9
     passive_view: int = 30  # p. 9
@@ -29,103 +30,118 @@ class MembershipConfig:
     request_timeout_s: float = 0.5  # iroh-gossip, "wild guess"
 
     # ours: policy
-    parallel_requests: bool = True  # ask for all free slots at once; upstream asks one peer per event
-    first_refill_s: float = 0.1  # after a refusal another peer is asked after this, then later and later ...
+    parallel_requests: bool = True  # send requests for all free slots at once; upstream sends one per event
+    first_refill_s: float = 0.1  # delay until free slots are requested again; it grows each time ...
     refill_interval_s: float = 10.0  # ... up to this; upstream waits for a shuffle
-    first_shuffle_s: float = 1.0  # with free slots a shuffle comes after this, twice this, ...; upstream: no
-    return_as_member: bool = True  # whoever is back asks instead of joining, and is told what it missed
-    answers_stay_pending: bool = False  # upstream's defect U4, for comparison runs only
-    max_seekers: int = 8  # peers that we refused: another that needs a slot is told of one; upstream: none
-    seeker_s: float = 30.0  # so long
-    protected: int = 2  # trust E1: neighbors, rather of our own choice, that nobody can make us evict
-    answer_interval_s: float = 1.0  # a neighbor who asks again is answered this often: ends answer loops
-    join_grace_s: float = 5.0  # how long a Join without answer keeps its connection; gossip-wire §1 rule 4
+    first_shuffle_s: float = 1.0  # delay of a shuffle while slots are free; doubles each time; upstream: none
+    # A former member sends Neighbor, not Join, and is then offered what it missed.
+    return_as_member: bool = True
+    # Upstream's defect that an answered peer blocks a refill; for simulations only.
+    answers_stay_pending: bool = False
+    # Refused peers, which we tell about each other as all have free slots; upstream: none.
+    max_seekers: int = 8
+    seeker_s: float = 30.0  # how long a refused peer is remembered for that
+    # Neighbors that no inbound request can evict, preferably of our own choice: against eclipse attacks.
+    protected: int = 2
+    answer_interval_s: float = 1.0  # a repeated Neighbor is not answered within this time: ends answer loops
+    # How long the connection is kept for the answer to a Join; a peer outside the topic never answers.
+    join_grace_s: float = 5.0
 
-    # ours: bounds on what peers can grow
-    max_pending: int = 10  # twice the active view: a walk storm must not make us dial everybody
-    max_joining: int = 64  # bootstrap peers at once; the API's own limit
-    max_peer_data_bytes: int = 1_024  # larger is treated as unknown; ours are 256, upstream sets no limit
-    max_own_data_bytes: int = 256  # gossip-wire §1: a Shuffle carries 8 of them
-    max_nodes_per_message: int = 16  # of a Shuffle; upstream sends 8
-    max_reserve: int = 128  # peers that fell out of the passive view: what is left after a mass failure
-    max_passive_per_network: int = 2  # trust E1: of one public /24 or /48, where peer data tell
-    max_passive_per_source: int = 8  # trust E1: nobody fills our passive view alone
-    joins_per_peer_s: float = 0.1  # trust E1: 1 per 10 s ...
-    joins_burst: int = 3  # ... after a crash loop's worth: a restarted peer must get in again at once
-    high_requests_per_peer_s: float = 0.2  # Neighbor(High) beyond this counts as Low: no eviction on demand
+    # ours: limits on state that remote peers can grow
+    max_pending: int = 10  # twice the active view: a storm of ForwardJoins must not make us dial every peer
+    max_joining: int = 64  # bootstrap peers contacted at once; as many as the RPC API accepts
+    # Larger peer data is ignored; ours has at most 256 bytes, upstream has no limit.
+    max_peer_data_bytes: int = 1_024
+    max_own_data_bytes: int = 256  # a Shuffle carries the data of 8 peers and must fit into a frame
+    max_nodes_per_message: int = 16  # peers read from a Shuffle or ShuffleReply; upstream sends 8
+    max_reserve: int = 128  # peers evicted from the passive view, as a fallback after a mass failure
+    # Peers in one public /24 or /48, by their peer data: against eclipse attacks.
+    max_passive_per_network: int = 2
+    max_passive_per_source: int = 8  # peers named by the same peer, which must not fill the view alone
+    joins_per_peer_s: float = 0.1  # 1 Join per 10 s ...
+    joins_burst: int = 3  # ... after a burst: a peer that crashed several times must get in again at once
+    # Neighbor(High) above this rate is treated as Low, which evicts no neighbor.
+    high_requests_per_peer_s: float = 0.2
     high_requests_burst: int = 5
-    max_peer_buckets: int = 1_024  # peers whose rates we remember, oldest out
+    max_peer_buckets: int = 1_024  # peers whose rates are remembered; the least recently seen is forgotten
 
 
 @dataclass(frozen=True, slots=True)
 class BroadcastConfig:
-    """PlumTree. Upstream's values stand in iroh-gossip src/proto/plumtree.rs:291-334."""
+    """PlumTree parameters. Upstream's values are in iroh-gossip src/proto/plumtree.rs:291-334."""
 
-    adaptive_graft: bool = True  # gossip-wire §4; with False the first two timeouts are fixed
-    graft_timeout_s: float = 0.3  # until there are samples; upstream 0.08, fixed
-    graft_retry_s: float = 0.15  # upstream 0.04, fixed; adaptive: half the timeout
+    adaptive_graft: bool = True  # learn both timeouts from the delays of payloads; with False they stay fixed
+    graft_timeout_s: float = 0.3  # from IHave to Graft until there are samples; upstream 0.08, fixed
+    # From one Graft to the next; upstream 0.04, fixed; adaptive: half the timeout.
+    graft_retry_s: float = 0.15
     min_graft_timeout_s: float = 0.02  # ours: enough on a local network; upstream 0.08
-    max_graft_timeout_s: float = 0.4  # gossip-wire §4: repair must stay faster than a reader's patience
+    max_graft_timeout_s: float = 0.4  # a lost payload must be repaired before a reader notices
     min_graft_retry_s: float = 0.04  # upstream's
-    cut_s: float = 1.0  # ours: so long after an eager neighbor left its payloads may be missing ...
-    cut_graft_timeout_s: float = 0.04  # ... and are asked for this soon; upstream does as always
-    graft_spread: float = 4.0  # timeout = this times the median delay, about its 95th percentile
-    graft_tick_s: float = 0.005  # timers share wake-ups on this raster
-    dispatch_s: float = 0.005  # iroh-gossip: announcements wait this long for company
-    late_dispatch_s: float = 1.0  # ours: ... and so long to who gets the payload from others
-    steer_s: float = 0.5  # one message per this time may change the tree; upstream: every message, 0
-    calm_steer_s: float = 5.0  # ... while copies go to everybody
-    adopt_deliverer: bool = True  # who brings a new payload becomes eager (paper, Algorithm 1); upstream: no
-    spare_holders: bool = True  # who announced a payload has it and gets none from us; upstream: it does
-    optimize_hops: int = 2  # upstream and paper p. 12: 7; ours by simulation, gossip-wire §4
-    optimize_after: int = 3  # payloads in a row that the same neighbor had sooner: with many senders each ...
-    # ... would pull the tree its way, and payloads fall into the gaps; upstream: the first one
-    copies_bytes_s: float = 32_768.0  # ours: at most 32 messages a second that flood, or some 250 with trees
-    max_copied_bytes: int = 1_024  # ours: what fits into a packet
-    max_offered: int = 1_000  # latest payloads announced to a new neighbor, in nine frames; upstream: none
+    cut_s: float = 1.0  # ours: for this long after an eager neighbor left, its payloads may be missing ...
+    cut_graft_timeout_s: float = 0.04  # ... and are requested after this timeout; upstream has no such rule
+    graft_spread: float = 4.0  # timeout = this times the median delay, which is about the 95th percentile
+    graft_tick_s: float = 0.005  # timers are rounded up to a multiple of this, to share wake-ups
+    dispatch_s: float = 0.005  # iroh-gossip: how long announcements are collected before they are sent
+    late_dispatch_s: float = 1.0  # ours: the same for neighbors that get the payload from another peer
+    steer_s: float = 0.5  # only one message per this time may change the tree; upstream: every message, 0
+    calm_steer_s: float = 5.0  # the same while all neighbors get copies of each payload
+    # A lazy neighbor that delivers a new payload becomes eager (paper, Algorithm 1); upstream: no.
+    adopt_deliverer: bool = True
+    spare_holders: bool = True  # do not send a payload to a peer that announced it; upstream does
+    # Prefer a path that is this many hops shorter; upstream and paper p. 12: 7; 2 is best in simulations.
+    optimize_hops: int = 2
+    # That shorter path must be seen for this many payloads in a row. Otherwise, with many publishers, each
+    # would change the tree in its favor, and payloads would be missed. Upstream: 1.
+    optimize_after: int = 3
+    # Ours: rate of copies; allows 32 flooded messages a second, or some 250 with source trees.
+    copies_bytes_s: float = 32_768.0
+    max_copied_bytes: int = 1_024  # ours: the largest payload that is copied; fits into a packet
+    # Latest payloads that are announced to a new neighbor, in nine frames; upstream: none.
+    max_offered: int = 1_000
     cache_s: float = 30.0  # iroh-gossip
     seen_s: float = 90.0  # iroh-gossip
     evict_interval_s: float = 1.0  # iroh-gossip
 
-    # ours: bounds on what peers can grow (trust M5, D4 and 2.3)
-    ids_per_peer_s: float = 2_000.0  # the budget is one second deep
+    # ours: limits on state that remote peers can grow
+    ids_per_peer_s: float = 2_000.0  # announced ids; the burst is one second's worth
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
     max_missing: int = 20_000  # over all topics
-    max_sources_per_id: int = 16  # three times the active view: more promises do not make it surer
-    missing_s: float = 10.0  # trust M5; a promise that nobody kept by then is void
-    max_grafts_per_peer: int = 16  # in flight
-    graft_answers_s: float = 200.0  # payloads per peer and second on request
-    max_graft_answers: int = 3  # of one payload to one peer
-    max_answer_records: int = 2_000  # (peer, id) pairs behind the line above, oldest out
+    max_sources_per_id: int = 16  # three times the active view; more sources do not make a repair more likely
+    missing_s: float = 10.0  # an announced payload that has not arrived by then is given up
+    max_grafts_per_peer: int = 16  # unanswered Grafts at a time
+    graft_answers_s: float = 200.0  # payloads sent to one peer per second in answer to Grafts
+    max_graft_answers: int = 3  # how often the same payload is sent to the same peer
+    max_answer_records: int = 2_000  # (peer, id) pairs counted for the line above; the oldest are forgotten
     max_seen: int = 120_000  # over all topics; 90 s at 1,300 messages a second
     max_cache_bytes: int = 8 * 1024 * 1024  # over all topics; 12 s at 1,000 messages of 256 B a second
-    max_strangers: int = 256  # non-neighbors whose rates we remember, oldest out
+    max_strangers: int = 256  # peers whose rates are remembered; the least recently seen is forgotten
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeConfig:
-    """Finding lost parts of a topic (gossip-wire §7); all numbers ours, by simulation."""
+    """Partition probe, see ``probe``; all values are ours and come from simulations."""
 
     enabled: bool = True
     interval_s: float = 20.0
-    min_age_s: float = MIN_PROBE_AGE_S  # younger messages may still be on their way to everybody
-    max_age_s: float = 80.0  # older ids are about to be forgotten by those who saw them
-    quiet_interval_s: float = 60.0  # without messages: Join one remembered peer ...
+    min_age_s: float = MIN_PROBE_AGE_S  # a younger message may not have reached every member yet
+    max_age_s: float = 80.0  # older ids will soon be forgotten by the peers that have seen them
+    # Without messages to announce, send a Join to a remembered peer this often ...
+    quiet_interval_s: float = 60.0
     quiet_neighbors: int = 3  # ... while there are fewer neighbors than this
-    join_interval_s: float = 5.0  # at most one healing Join per this
-    max_remembered: int = 256  # peers per topic, oldest out
-    max_discovered: int = 64  # per topic and PeersDiscovered
+    join_interval_s: float = 5.0  # minimum time between two Joins of the probe
+    max_remembered: int = 256  # peers per topic; the oldest are forgotten
+    max_discovered: int = 64  # peers per topic from PeersDiscovered; the oldest are forgotten
 
 
 @dataclass(frozen=True, slots=True)
 class GossipConfig:
-    """One node's gossip. ``max_message_bytes`` is for topics that name no limit of their own."""
+    """Gossip configuration of one node. A topic can have its own ``max_message_bytes``."""
 
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     broadcast: BroadcastConfig = field(default_factory=BroadcastConfig)
     probe: ProbeConfig = field(default_factory=ProbeConfig)
-    max_message_bytes: int = 4_096  # iroh-gossip src/proto.rs:69; a body must be shorter than this
+    max_message_bytes: int = 4_096  # iroh-gossip src/proto.rs:69; a message body must be shorter than this
     max_pinned: int = 64
     max_blocked: int = 1_024
 
@@ -162,4 +178,4 @@ UPSTREAM = GossipConfig(
     ),
     probe=ProbeConfig(enabled=False),
 )
-"""iroh-gossip v0.101.0 as far as it matters to a simulation; our bounds stay."""
+"""Policy of iroh-gossip v0.101.0, as far as simulations need it. The limits on remote peers stay ours."""

@@ -1,7 +1,8 @@
-"""Small payloads for lazy neighbors that are sidecars too: a packet with an announcement has room for one.
+"""Copies: small payloads for lazy neighbors, sent at once in the packet that an announcement would need.
 
-So a message takes the shortest way to everybody, not the tree's. iroh-gossip would prune a link that brings
-what it has; whoever takes copies has said so, and knows that such a link is lazy already.
+So a message takes the shortest path to every peer, not the path of the tree. Only peers that announced the
+capability get copies. They know that such a link is lazy already, while iroh-gossip would answer each
+duplicate with a Prune.
 """
 
 from __future__ import annotations
@@ -14,17 +15,17 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
-FRAME_BYTES = 40  # of a payload, beside its content: length, kind, id and round
-LEAST_BYTES = 1_024  # ours: what a message counts at least, for packets cost more than their bytes
-TREE_SHARE = 1 / 16  # ours: of that, for a payload that follows a tree and goes to about one neighbor
-MAX_DEBT_S = 1.0  # ours: after a rush it is calm again about so long later
+FRAME_BYTES = 40  # per payload, beside its content: length, kind, id and round
+LEAST_BYTES = 1_024  # minimum size to charge for a message, as packets cost more than their bytes
+TREE_SHARE = 1 / 16  # share charged for a payload that follows a source tree and goes to about one neighbor
+MAX_DEBT_S = 1.0  # limits how long copies stay off after a burst
 
 
 class Copies:
-    """Who gets copies, as long as all of them together, in all topics, keep within a rate.
+    """Decides which neighbors get copies, within one byte rate for all topics.
 
-    Beyond it nobody gets any: what is frequent comes by the tree, at a third of the bytes, and a few copies
-    among many messages would pull the tree to and fro.
+    Above that rate there are no copies at all: frequent messages come by the tree, at a third of the bytes,
+    and a few copies among many messages would make the tree change back and forth.
     """
 
     __slots__ = ("_budget", "_is_calm", "_max_content_bytes", "is_taker")
@@ -36,17 +37,20 @@ class Copies:
         self._is_calm = True
 
     def is_copy(self, sender: EndpointId, content: bytes) -> bool:
-        """Say whether a lazy neighbor sent us this as a copy; else it does not know that it is lazy."""
+        """Return whether a payload from a lazy neighbor is a copy.
+
+        If not, the neighbor counts the link as eager.
+        """
         return self.covers(content) and self.is_taker(sender)
 
     def covers(self, content: bytes) -> bool:
-        """Say whether such payloads go now to whoever takes copies."""
+        """Return whether payloads like this one are copied at present."""
         return len(content) <= self._max_content_bytes and self._is_calm
 
     def choose(
         self, lazy: tuple[EndpointId, ...], content: bytes, now: float, *, has_tree: bool = False
     ) -> tuple[EndpointId, ...]:
-        """Return who of ``lazy`` gets the payload at once, not its announcement."""
+        """Return the peers of ``lazy`` that get the payload at once instead of its announcement."""
         if len(content) > self._max_content_bytes:
             return ()
         if self._budget.wait_s(now, 0.0) < MAX_DEBT_S:

@@ -1,4 +1,4 @@
-"""What goes into and comes out of the gossip core: frozen values, the whole vocabulary.
+"""Inputs and effects of the gossip core, all immutable.
 
 ``Received``, ``Send`` and ``Delivered`` are tuples because they are made once per message (0.23 µs against
 0.41 µs for a frozen dataclass, measured). Tuples compare equal whatever their class: match on types.
@@ -15,7 +15,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class DownReason(StrEnum):
-    """Why a peer stopped being our neighbor; the words of the API's ``topic.neighbor_down``."""
+    """Why a peer stopped being our neighbor; values of ``reason`` in the API's ``topic.neighbor_down``."""
 
     EVICTED = "evicted"  # we needed its slot, or the application blocked it
     LEFT = "left"  # it left the topic
@@ -24,14 +24,15 @@ class DownReason(StrEnum):
     LOCAL = "local"  # we left the topic
 
 
-# --- in --------------------------------------------------------------------------------------------------
+# --- inputs ----------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class JoinTopic:
-    """Enter a topic, or ask more peers in a joined one. Nothing is retried: join again to try again.
+    """Join a topic, or contact more peers in a joined one. Nothing is retried: send it again to try again.
 
-    ``max_message_bytes`` must be the same in the whole swarm; it counts when the topic is entered only.
+    ``max_message_bytes`` must be the same in the whole swarm; it has no effect on a topic that is already
+    joined.
     """
 
     topic_id: TopicId
@@ -41,7 +42,7 @@ class JoinTopic:
 
 @dataclass(frozen=True, slots=True)
 class QuitTopic:
-    """Tell the neighbors and forget the topic; no effect when it is not joined."""
+    """Leave a topic and tell its neighbors; no effect when it is not joined."""
 
     topic_id: TopicId
 
@@ -50,8 +51,9 @@ class QuitTopic:
 class Broadcast:
     """Publish in a joined topic. ``message_id`` is the BLAKE3-256 of ``content``.
 
-    The caller checks ``GossipConfig.max_content_bytes`` before. With ``neighbors_only`` the message takes one
-    hop and is not repeated. Publishing an id again within the seen time only announces it to the neighbors.
+    Content that does not fit into a message raises LocalProtocolError. With ``neighbors_only`` the neighbors
+    do not forward it. Publishing an id again within ``BroadcastConfig.seen_s`` only announces it to the
+    neighbors.
     """
 
     topic_id: TopicId
@@ -70,7 +72,7 @@ class Received(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PeerDisconnected:
-    """The last connection to ``peer`` is gone, or the dial that a Send asked for failed."""
+    """The last connection to ``peer`` is closed, or the dial for a ``Send`` failed."""
 
     peer: EndpointId
 
@@ -84,21 +86,21 @@ class SetOwnData:
 
 @dataclass(frozen=True, slots=True)
 class SetPinned:
-    """These peers, and no others, are never evicted to make room."""
+    """Replace the list of pinned peers, which are never evicted to make room."""
 
     peers: tuple[EndpointId, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class SetBlocked:
-    """These peers, and no others, are refused: dropped as neighbors, never chosen, never heard."""
+    """Replace the list of blocked peers: dropped as neighbors, never contacted, their messages ignored."""
 
     peers: tuple[EndpointId, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class PeersDiscovered:
-    """Members of the topic that discovery knows: candidates for the partition probe, not joined at once."""
+    """Members of the topic that discovery found: candidates for the partition probe, not joined at once."""
 
     topic_id: TopicId
     peers: tuple[EndpointId, ...]
@@ -106,19 +108,19 @@ class PeersDiscovered:
 
 @dataclass(frozen=True, slots=True)
 class NetworkChanged:
-    """Our addresses changed or we woke up: look for lost parts of every topic soon."""
+    """Our addresses changed or the system woke up: probe every topic for partitions soon."""
 
 
 @dataclass(frozen=True, slots=True)
 class SetActiveView:
-    """Have at most ``size`` neighbors per topic from now on: surplus ones go, free slots are filled."""
+    """Change the maximum of neighbors per topic: surplus ones are evicted, free slots are filled."""
 
     size: int
 
 
 @dataclass(frozen=True, slots=True)
 class Withheld:
-    """A payload that we were to pass on to ``peer`` was dropped on the way: announce it at least."""
+    """A payload that we were to forward to ``peer`` was dropped before it was sent: announce it instead."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -142,11 +144,11 @@ LocalInput: TypeAlias = (
 GossipInput: TypeAlias = Received | LocalInput
 
 
-# --- out -------------------------------------------------------------------------------------------------
+# --- effects ---------------------------------------------------------------------------------------------
 
 
 class Send(NamedTuple):
-    """Send one message to each of ``to``, dialling where needed. Order per peer and topic counts."""
+    """Send one message to each peer of ``to``, dialling where needed. Keep the order per peer and topic."""
 
     to: tuple[EndpointId, ...]
     topic_id: TopicId
@@ -186,7 +188,7 @@ class NeighborDown:
 
 
 class Delivered(NamedTuple):
-    """A message for the application, once. ``round``: the hops it took, None for scope *neighbors*."""
+    """A message for the application, delivered once. ``round``: its hop count, None for scope *neighbors*."""
 
     topic_id: TopicId
     message_id: MessageId
@@ -197,7 +199,7 @@ class Delivered(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PeerDataLearned:
-    """A member passed on ``data`` (encoded addresses) of ``peer``: unverified, new or changed, not empty."""
+    """A member sent new or changed ``data`` (encoded addresses) of ``peer``; unverified, never empty."""
 
     peer: EndpointId
     data: bytes
@@ -205,7 +207,7 @@ class PeerDataLearned:
 
 @dataclass(frozen=True, slots=True)
 class PromisesBroken:
-    """``peer`` announced ``count`` messages that nobody could give us."""
+    """``peer`` announced ``count`` messages that no peer could deliver."""
 
     peer: EndpointId
     count: int

@@ -1,22 +1,26 @@
-"""How long to wait for a payload that a neighbor announced, learned from how long payloads took (U16)."""
+"""Graft timeouts, learned from how long announced payloads took to arrive.
+
+Upstream's fixed timeouts (80 and 40 ms) cause duplicates when a topic has many publishers.
+"""
 
 from __future__ import annotations
 
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
-SAMPLES = 64  # the last ones; a few rounds of a busy topic
-PRIOR = 32  # what the configured timeout counts for, in samples
-REFRESH_EVERY = 8  # sorting 64 floats costs 3 µs
-RARE = 1 / 16  # a share of payloads so small that a copy of each, asked for in haste, costs nothing
-MAX_REMEMBERED_REPAIRS = 256  # ids whose late second copy tells that a Graft was hasty
+SAMPLES = 64  # latest delays that count; a few rounds of a busy topic
+PRIOR = 32  # weight of the configured timeout, in samples
+REFRESH_EVERY = 8  # samples between two updates, because sorting 64 floats costs 3 µs
+# If fewer payloads than this are late, Grafts may be hasty: the duplicates cost next to nothing.
+RARE = 1 / 16
+MAX_REMEMBERED_REPAIRS = 256  # payloads that came by Graft; a late second copy shows that the Graft was hasty
 
 
 class GraftTiming:
     """Two timeouts: ``timeout_s`` from the first IHave to the first Graft, ``retry_s`` to the next Graft.
 
     The timeout is a multiple of the median delay, not its 95th percentile: behind a broken link every node
-    waits for somebody else's Graft, and those delays would drive the percentile, and with it themselves, to
+    waits for another node's Graft. Those delays would raise the percentile, and with it the timeouts, up to
     the limit.
     """
 
@@ -26,45 +30,45 @@ class GraftTiming:
         self._config = config
         self._samples: list[float] = []
         self._count = 0
-        self._repairs: dict[MessageId, float] = {}  # came by Graft -> when we first heard of it
-        self._late = 1.0  # share of payloads that were announced before they came, of late
+        self._repairs: dict[MessageId, float] = {}  # came by Graft -> time of its first announcement
+        self._late = 1.0  # moving average: share of payloads that were announced before they came
         self._patience_s = config.graft_timeout_s
         self.retry_s = config.graft_retry_s
 
     @property
     def timeout_s(self) -> float:
-        """From the first announcement to the first Graft."""
+        """Seconds from the first announcement to the first Graft."""
         if self._late < RARE and self._config.adaptive_graft:
             return self._config.min_graft_timeout_s
         return self._patience_s
 
     def came_first(self) -> None:
-        """Take a payload that came before any announcement."""
+        """Record a payload that came before any announcement."""
         self._late -= self._late / SAMPLES
 
     def came_late(self) -> None:
-        """Take a payload that was announced before it came."""
+        """Record a payload that was announced before it came."""
         self._late += (1 - self._late) / SAMPLES
 
     @property
     def repairs(self) -> int:
-        """How many payloads may still come without their Graft."""
+        """Number of payloads that came by Graft and may still come from another peer."""
         return len(self._repairs)
 
     def repaired(self, message_id: MessageId, heard_at: float) -> None:
-        """Note that a Graft brought the payload of which we first heard at ``heard_at``."""
+        """Record that a Graft brought the payload that was first announced at ``heard_at``."""
         self._repairs[message_id] = heard_at
         if len(self._repairs) > MAX_REMEMBERED_REPAIRS:
             del self._repairs[next(iter(self._repairs))]
 
     def came_again(self, message_id: MessageId, now: float) -> None:
-        """Take a copy of a payload: had we sent a Graft for it, so long we should have waited."""
+        """Record a duplicate. If its first copy came by Graft, we should have waited until now instead."""
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)
 
     def add(self, delay_s: float) -> None:
-        """Take the time from a first IHave to the payload that came without a Graft, or in spite of one."""
+        """Add a sample: the time from the first IHave until the payload came, other than by a Graft."""
         if not self._config.adaptive_graft:
             return
         if len(self._samples) < SAMPLES:

@@ -1,6 +1,7 @@
-"""HyParView membership for one topic (Leitão et al., DSN 2007), as iroh-gossip v0.101.0 speaks it.
+"""HyParView membership for one topic (Leitão et al., DSN 2007), wire-compatible with iroh-gossip v0.101.0.
 
-Knows peers only by id; knows nothing of connections or broadcast. "p. n" in comments is the paper's page.
+Sans-IO: knows peers by id only, and nothing of connections or broadcast. "p. n" in comments is a page of the
+paper.
 """
 
 from __future__ import annotations
@@ -39,19 +40,21 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-REFILL_BACKOFF = 1.5  # ten peers asked in the first ten seconds; one in five has a slot after a join storm
+# Growth of the refill delay: ten requests in ten seconds; after a join storm one peer in five has a slot.
+REFILL_BACKOFF = 1.5
 
 
 @dataclass(slots=True)
 class _Hold:
-    """A connection that we keep although the peer is in no view."""
+    """A connection that is kept although the peer is in no view."""
 
     deadline: float
-    is_choice: bool  # we asked it, and its late answer is welcome; otherwise a last message is under way
+    # We asked the peer and accept a late answer; otherwise a last message is still on its way.
+    is_choice: bool
 
 
 class HyParView:
-    """Our views of one topic. Methods append to ``out`` what must be done; ``due`` is the next deadline."""
+    """Views of one topic. Methods append their effects to ``out``; ``due`` is the next deadline."""
 
     __slots__ = (
         "_answered",
@@ -99,15 +102,15 @@ class HyParView:
         self._rng = rng
         self._policy = policy
         self._counters = counters
-        self._max_body = max_message_bytes - 1  # upstream's sender refuses a body of the maximum itself
+        self._max_body = max_message_bytes - 1  # upstream's sender refuses a body of exactly the maximum
         self.own_data = own_data
         self.active: dict[EndpointId, None] = {}
-        self.chosen: dict[EndpointId, None] = {}  # neighbors that we asked ourselves, oldest first
-        self._peer_data: dict[EndpointId, bytes] = {}  # of peers in a view, pending or held
+        self.chosen: dict[EndpointId, None] = {}  # neighbors that we requested, not they us; oldest first
+        self._peer_data: dict[EndpointId, bytes] = {}  # of peers that are in a view, pending or held
         self.passive = PassiveView(config, rng, self._peer_data)
         self._seekers = Seekers(limit=config.max_seekers, keep_s=config.seeker_s)
         self._pending = Requests(config.request_timeout_s)
-        self._answered: dict[EndpointId, float] = {}  # when we last said yes, the latest last
+        self._answered: dict[EndpointId, float] = {}  # peer -> when we last accepted it, the latest last
         self._holds: dict[EndpointId, _Hold] = {}
         self._joins = Buckets(
             per_s=config.joins_per_peer_s, burst=config.joins_burst, limit=config.max_peer_buckets
@@ -121,23 +124,23 @@ class HyParView:
         self._shuffle_delay_s = config.first_shuffle_s
         self._refill_at = inf
         self._refill_delay_s = config.first_refill_s
-        self._is_member = False  # had a neighbor once
+        self._is_member = False  # we have had a neighbor before
         self.due = self._shuffle_at
 
-    # --- what the application and the transport tell us --------------------------------------------------
+    # --- input from the application and the transport ----------------------------------------------------
 
     def resize(self, config: MembershipConfig, now: float, out: list[GossipEffect]) -> None:
-        """Go by ``config`` from now on: evict neighbors that are too many, look for missing ones."""
+        """Apply the view sizes of ``config``: evict surplus neighbors, request missing ones."""
         self._config = self.passive.config = config
         while len(self.active) > config.active_view and (victim := self._pick_victim()):
             self._remove_active(victim, DownReason.EVICTED, now, out)
         self._schedule_refill(now)
 
     def join(self, peers: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
-        """Ask ``peers`` to let us in. Neighbors, blocked peers and we ourselves are skipped.
+        """Ask ``peers`` to let us into the topic. Neighbors, blocked peers and our own id are skipped.
 
-        Who was a member asks to be a neighbor instead: a Join would make it a newcomer to everybody whom its
-        walks reach, and nobody tells a newcomer what was said before.
+        A former member sends Neighbor instead of Join: a Join would mark it as a newcomer for every peer that
+        the ForwardJoins reach, and newcomers are not told about earlier messages.
         """
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
@@ -149,20 +152,20 @@ class HyParView:
             out.append(Send(tuple(newly), self._topic_id, Join(self.own_data)))
 
     def connection_closed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
-        """Take note that no connection to ``peer`` is left, or that it could not be reached."""
+        """Handle the loss of the last connection to ``peer``, or a failed dial."""
         self._holds.pop(peer, None)
         if peer in self.active:
             self._remove_active(peer, DownReason.CONNECTION_LOST, now, out)
             self._refill(now, out)
         elif peer in self.passive.leaving:
-            del self.passive.leaving[peer]  # we knew; a request that is out goes over a new connection
+            del self.passive.leaving[peer]  # expected; a pending request uses a new connection
         elif self._pending.pop(peer, None) is not None:
             self.passive.remove(peer)  # "considered failed and removed from p's passive view" (p. 7)
             self._refill(now, out)
         self._forget_data(peer)
 
     def quit(self, out: list[GossipEffect]) -> None:
-        """Say good-bye to everybody who counts us a neighbor or may do so soon."""
+        """Send Disconnect to every peer that counts us as a neighbor or may do so soon."""
         for peer in list(self.active):
             self._drop_active(peer, DownReason.LOCAL, out)
             self._send_disconnect(peer, out, alive=False)
@@ -174,7 +177,7 @@ class HyParView:
         out.extend(DropPeer(peer, self._topic_id) for peer in waiting)
 
     def apply_policy(self, now: float, out: list[GossipEffect]) -> None:
-        """Part with peers that are blocked now."""
+        """Disconnect from peers that are blocked now."""
         for peer in self._policy.blocked:
             self._pending.pop(peer, None)
             self._holds.pop(peer, None)
@@ -187,7 +190,7 @@ class HyParView:
             self._forget_data(peer)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         config = self._config
         rated = max(len(self._joins), len(self._high_requests), len(self._answered))
         return {
@@ -199,22 +202,22 @@ class HyParView:
         }
 
     def needs(self, peer: EndpointId) -> bool:
-        """Say whether this topic wants a connection to ``peer`` kept."""
+        """Return whether this topic needs the connection to ``peer``."""
         return peer in self.active or peer in self._pending or peer in self._holds
 
     def is_eligible(self, peer: EndpointId) -> bool:
-        """Say whether ``peer`` may be in our views at all."""
+        """Return whether ``peer`` may be in our views at all."""
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
-        """Say whether ``sender`` is just entering the topic: it joins, or its walk made us ask it."""
+        """Return whether ``sender`` is entering the topic: by a Join, or as a ForwardJoin made us ask it."""
         if isinstance(message, Join):
             return True
         request = self._pending.get(sender)
         return request is not None and not request.is_choice
 
     def hold(self, peer: EndpointId, now: float, out: list[GossipEffect], *, is_choice: bool) -> None:
-        """Keep a connection to ``peer`` for a while although it is in no view."""
+        """Keep the connection to ``peer`` for ``join_grace_s`` although it is in no view."""
         self._holds.pop(peer, None)
         deadline = now + self._config.join_grace_s
         self._holds[peer] = _Hold(deadline, is_choice)
@@ -226,11 +229,11 @@ class HyParView:
                 out.append(DropPeer(oldest, self._topic_id))
 
     def data_of(self, peer: EndpointId) -> bytes | None:
-        """Return the peer data that ``peer`` or a member told us, for peers in a view."""
+        """Return the encoded addresses of a peer that is in a view, as it or another member sent them."""
         return self._peer_data.get(peer)
 
     def pending(self) -> tuple[EndpointId, ...]:
-        """Return the peers whose answer to our Neighbor message is out."""
+        """Return the peers that have not answered our Neighbor message yet."""
         return tuple(self._pending)
 
     # --- messages ----------------------------------------------------------------------------------------
@@ -238,7 +241,7 @@ class HyParView:
     def received(
         self, sender: EndpointId, message: SwarmMessage, now: float, out: list[GossipEffect]
     ) -> None:
-        """Take a membership message; ``sender`` is neither blocked nor we ourselves."""
+        """Handle a membership message. ``sender`` must be neither blocked nor our own id."""
         accepted = True
         match message:
             case Join():
@@ -264,7 +267,7 @@ class HyParView:
     def _on_join(self, sender: EndpointId, data: bytes | None, now: float, out: list[GossipEffect]) -> bool:
         if not self._joins.take(sender, now):
             self._counters.joins_refused += 1
-            return True  # not worth an answer
+            return True  # a Join above the rate limit gets no answer
         # "starts by adding the new node to its active view, even if it has to drop a random node" (p. 6)
         if not self._add_active(sender, Priority.HIGH, now, out):
             self._counters.joins_refused += 1
@@ -274,7 +277,7 @@ class HyParView:
         self._answer(sender, Priority.HIGH, now, out)
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
-            data = self._peer_data.get(sender)  # without one that is too large
+            data = self._peer_data.get(sender)  # None if the data was too large to keep
             message = ForwardJoin(PeerInfo(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
         return True
@@ -285,13 +288,15 @@ class HyParView:
         peer, data = message.peer
         if not self.is_eligible(peer):
             return
-        hops = min(message.ttl, self._config.active_walk_hops)  # a walk without end must not pass us
+        # Limit the TTL: the sender may have set any value.
+        hops = min(message.ttl, self._config.active_walk_hops)
         if peer in self.active:
             self._learn(peer, data, out)
-            self._request(peer, Priority.HIGH, now, out, data=data)  # it lost its state: tell it about us
+            # It has lost its state: tell it that we are neighbors.
+            self._request(peer, Priority.HIGH, now, out, data=data)
         elif hops == 0 or len(self.active) <= 1:
-            # Upstream's deviation from the paper: no neighbor before its answer, so that only reachable
-            # peers enter the view.
+            # Upstream's deviation from the paper: the peer becomes a neighbor only when it answers, so that
+            # only reachable peers enter the view.
             if not self._request(peer, Priority.HIGH, now, out, data=data):
                 self._add_passive(peer, data, sender, out)
         else:
@@ -307,7 +312,8 @@ class HyParView:
     ) -> bool:
         request = self._pending.pop(sender, None)
         hold = self._holds.pop(sender, None)
-        # After our yes comes theirs. It asks for nothing: no answer, and no slot if we evicted it meanwhile.
+        # A new neighbor confirms our acceptance with a Neighbor message of its own. That one needs no answer,
+        # and must not evict anyone if we have evicted the sender meanwhile.
         is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
         if sender in self.active:
             self._learn(sender, message.data, out)
@@ -350,7 +356,7 @@ class HyParView:
 
     def _on_shuffle(self, sender: EndpointId, message: Shuffle, now: float, out: list[GossipEffect]) -> None:
         if not self.is_eligible(message.origin):
-            return  # among others, our own walk that came home
+            return  # this includes our own Shuffle when it comes back
         hops = min(message.ttl, self._config.shuffle_walk_hops)
         if hops > 0 and len(self.active) > 1:
             onward = pick(self._rng, [p for p in self.active if p not in (sender, message.origin)])
@@ -358,7 +364,7 @@ class HyParView:
                 forward = Shuffle(message.origin, message.nodes, hops - 1)
                 out.append(Send((onward,), self._topic_id, forward))
                 return
-            # Upstream drops the walk here; we end it.
+            # Upstream drops the Shuffle here; we answer it.
         nodes = message.nodes[: self._config.max_nodes_per_message]
         for peer, data in nodes:
             self._add_passive(peer, data, sender, out)
@@ -380,7 +386,7 @@ class HyParView:
     # --- time --------------------------------------------------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Do what is due by ``now``."""
+        """Run everything that is due by ``now``."""
         self._expire_requests(now, out)
         for peer in [peer for peer, hold in self._holds.items() if now >= hold.deadline]:
             del self._holds[peer]
@@ -392,7 +398,7 @@ class HyParView:
             longer = REFILL_BACKOFF * self._refill_delay_s
             self._refill_delay_s = min(longer, self._config.refill_interval_s)
             if not self.active:
-                self.passive.refused.clear()  # without a neighbor no shuffle brings others
+                self.passive.refused.clear()  # without a neighbor no Shuffle will bring other peers
             self._refill(now, out)
         if now >= self._shuffle_at:
             self._shuffle_at = now + self._config.shuffle_interval_s
@@ -432,7 +438,7 @@ class HyParView:
     # --- views -------------------------------------------------------------------------------------------
 
     def _add_active(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> bool:
-        """Make ``peer`` a neighbor if it is none; False when there is no slot for it."""
+        """Make ``peer`` a neighbor if it is not one yet; return False when there is no slot for it."""
         if peer in self.active:
             return True
         if len(self.active) >= self._config.active_view:
@@ -449,9 +455,10 @@ class HyParView:
         return True
 
     def _pick_victim(self) -> EndpointId | None:
-        """Return a random neighbor without protection (trust E1); one slot is always open.
+        """Return a random unprotected neighbor; at least one neighbor is always unprotected.
 
-        Protected are pinned peers and two others, rather those that we asked ourselves, then the oldest.
+        Protected against eviction by an attacker are pinned peers and ``config.protected`` others, first
+        those that we requested ourselves, then the oldest.
         """
         pinned = [p for p in self.active if p in self._policy.pinned]
         others = [p for p in (*self.chosen, *self.active) if p not in self._policy.pinned]
@@ -476,7 +483,7 @@ class HyParView:
     def _drop_active(self, peer: EndpointId, reason: DownReason, out: list[GossipEffect]) -> None:
         del self.active[peer]
         self.chosen.pop(peer, None)
-        self._pending.pop(peer, None)  # what it says to an earlier question no longer counts
+        self._pending.pop(peer, None)  # an answer to an earlier request no longer counts
         out.append(NeighborDown(self._topic_id, peer, reason))
 
     def _add_passive(
@@ -494,7 +501,7 @@ class HyParView:
         self._learn(peer, data, out)
 
     def _refill(self, now: float, out: list[GossipEffect], skip: EndpointId | None = None) -> None:
-        """Ask passive peers for the free slots (p. 7)."""
+        """Send Neighbor requests to passive peers for the free slots (p. 7)."""
         waiting = sum(
             1 for peer in self._pending if peer not in self.active or self._config.answers_stay_pending
         )
@@ -522,27 +529,30 @@ class HyParView:
             self.due = min(self.due, self._refill_at)
 
     def _schedule_shuffle(self, now: float) -> None:
-        """Whoever has free slots shuffles sooner: a newcomer may know nobody but the one that let it in."""
+        """Shuffle sooner while slots are free: a newcomer may know only the peer that let it in."""
         if len(self.active) < self._config.active_view:
             self._shuffle_at = min(self._shuffle_at, now + self._shuffle_delay_s)
             self.due = min(self.due, self._shuffle_at)
 
     def _seeking(self, now: float) -> list[EndpointId]:
-        """Return peers of no view of ours that asked us in vain, the latest first."""
+        """Return peers outside the active view that we refused, the latest first."""
         return [p for p in self._seekers.fresh(now) if p not in self.active and self.is_eligible(p)]
 
     def _ask_first(self, now: float, skip: EndpointId | None) -> list[EndpointId]:
-        """Return who has a free slot for all we know: who asked us in vain, then whom others named."""
+        """Return peers that probably have a free slot: those that we refused, then those named by others."""
         named = [peer for peer in reversed(self.passive.tips) if peer not in self.passive.refused]
         likely = dict.fromkeys(self._seeking(now) + named)
         return [peer for peer in likely if peer not in self._pending and peer != skip]
 
     def _introduce(self, peer: EndpointId, now: float) -> PeerInfo | None:
-        """Return somebody who needs a neighbor as ``peer`` does; nobody is named twice for one request."""
+        """Return a refused peer to introduce to ``peer``, as both need a neighbor.
+
+        Each one is named only once.
+        """
         other = next((seeker for seeker in self._seeking(now) if seeker != peer), None)
         return None if other is None else PeerInfo(other, self._seekers.take(other))
 
-    # --- messages out ------------------------------------------------------------------------------------
+    # --- outgoing messages -------------------------------------------------------------------------------
 
     def _request(
         self,
@@ -554,14 +564,14 @@ class HyParView:
         data: bytes | None = None,
         is_choice: bool = False,
     ) -> bool:
-        """Ask ``peer`` to be our neighbor unless we did; False when too many requests are out."""
+        """Ask ``peer`` to be our neighbor unless a request is pending; return False when too many are."""
         if peer in self._pending:
             return True
         if len(self._pending) >= self._config.max_pending:
             return False
         deadline = now + self._config.request_timeout_s
         if self._config.answers_stay_pending and not is_choice:
-            deadline = inf  # upstream gives only refills a timer
+            deadline = inf  # upstream sets a timer only for refills
         self._pending[peer] = Request(deadline, is_choice)
         self.due = min(self.due, deadline)
         self._learn(peer, data, out)
@@ -569,7 +579,11 @@ class HyParView:
         return True
 
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
-        """Tell a new neighbor that it is one. Nothing waits for a reaction, so nothing is pending (U4)."""
+        """Tell a new neighbor that it is accepted.
+
+        This is no request, so it is not pending. Upstream counts it as pending, which blocks refills: on
+        average 4.46 of 5 slots are in use instead of 4.95.
+        """
         if self._config.answers_stay_pending:
             if peer in self._pending:
                 return
@@ -592,7 +606,10 @@ class HyParView:
     def _send_shuffle_reply(
         self, to: EndpointId, count: int, out: list[GossipEffect], *, first: PeerInfo | None = None
     ) -> None:
-        """Name ``count`` peers; ``first`` stands where our kind looks for somebody with a free slot."""
+        """Send ``count`` known peers.
+
+        Sidecars take the first one for a peer with a free slot: ``first``, if given.
+        """
         nodes = [] if first is None or 2 + 1 + _size(first) > self._max_body else [first]
         named = [to, *(node.endpoint_id for node in nodes)]
         peers = sample(self._rng, [p for p in self.passive if p not in named], count - len(nodes))
@@ -602,7 +619,10 @@ class HyParView:
         out.append(Send((to,), self._topic_id, ShuffleReply(tuple(nodes))))
 
     def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerInfo, ...]:
-        """Return as many of ``peers`` with their data as fit into a frame with ``used`` bytes taken (U13)."""
+        """Return as many of ``peers`` with their data as fit into a frame of which ``used`` bytes are taken.
+
+        Upstream does not check this: an oversize frame ends its send loop.
+        """
         nodes = []
         for peer in peers:
             node = PeerInfo(peer, self._peer_data.get(peer))
@@ -618,7 +638,7 @@ class HyParView:
         return None if data is None or len(data) > self._config.max_peer_data_bytes else data
 
     def _learn(self, peer: EndpointId, data: bytes | None, out: list[GossipEffect]) -> None:
-        """Keep ``data`` of a peer that is in a view; tell the driver when it is news."""
+        """Store ``data`` of a peer that is in a view; tell the driver if it is new."""
         data = self._checked(data)
         if data is None or self._peer_data.get(peer) == data:
             return

@@ -1,4 +1,7 @@
-"""Rates and totals that keep remote peers within bounds. Counts only; the callers decide what to drop."""
+"""Per-peer rate limits and shared totals of the gossip core.
+
+They only count; the caller decides what to drop.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,10 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 
 class Buckets:
-    """A token bucket per peer, full at first; the peer unheard for longest is forgotten beyond ``limit``."""
+    """One token bucket per peer, full at first.
+
+    Beyond ``limit`` peers the least recently used is forgotten.
+    """
 
     __slots__ = ("_burst", "_levels", "_limit", "_rate")
 
@@ -16,13 +22,13 @@ class Buckets:
         self._rate = per_s
         self._burst = burst
         self._limit = limit
-        self._levels: dict[EndpointId, tuple[float, float]] = {}  # peer -> (level, as of)
+        self._levels: dict[EndpointId, tuple[float, float]] = {}  # peer -> (level, time of that level)
 
     def __len__(self) -> int:
         return len(self._levels)
 
     def take(self, peer: EndpointId, now: float, want: int = 1) -> int:
-        """Take up to ``want`` whole tokens; return how many there were."""
+        """Take up to ``want`` whole tokens; return how many were taken."""
         level, then = self._levels.pop(peer, (self._burst, now))
         level = min(self._burst, level + (now - then) * self._rate)
         granted = min(want, int(level + _ROUNDING))
@@ -32,11 +38,11 @@ class Buckets:
         return granted
 
 
-_ROUNDING = 1e-9  # ten times 0.1 s at 1/s is a token
+_ROUNDING = 1e-9  # so that ten refills of 0.1 tokens make one whole token
 
 
 class GraftAnswers:
-    """What peers get on request: ``per_s`` payloads each, and ``of_one`` times the same one."""
+    """Limits the payloads sent in answer to Grafts: ``per_s`` per peer, the same one ``of_one`` times."""
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 
@@ -44,18 +50,19 @@ class GraftAnswers:
         self._of_one = of_one
         self._records = records
         self._rate = Buckets(per_s=per_s, burst=per_s, limit=peers)
-        self._times: dict[tuple[EndpointId, MessageId], int] = {}  # the latest asked for last
+        # (peer, message) -> requests, the latest last.
+        self._times: dict[tuple[EndpointId, MessageId], int] = {}
 
     def __len__(self) -> int:
         return len(self._times)
 
     @property
     def peers(self) -> int:
-        """How many peers have asked lately."""
+        """Number of peers that are remembered for having requested payloads."""
         return len(self._rate)
 
     def take(self, peer: EndpointId, message_id: MessageId, now: float) -> bool:
-        """Say whether ``peer`` may have the payload, and count the question."""
+        """Count a request; return whether ``peer`` may have the payload."""
         key = (peer, message_id)
         times = self._times.pop(key, 0)
         self._times[key] = times + 1
@@ -66,19 +73,22 @@ class GraftAnswers:
 
 @dataclass(slots=True)
 class Total:
-    """A count over all topics with a bound."""
+    """A count shared by all topics, with an upper limit."""
 
     limit: int
     used: int = 0
 
     def full(self) -> bool:
-        """Say whether nothing more may be added."""
+        """Return whether the limit is reached."""
         return self.used >= self.limit
 
 
 @dataclass(slots=True)
 class PeerPolicy:
-    """What the application thinks of peers; one for all topics. Dicts, because they keep their order."""
+    """The application's pinned and blocked peers, shared by all topics.
+
+    Dicts, because they keep their order.
+    """
 
     pinned: dict[EndpointId, None]
     blocked: dict[EndpointId, None]
@@ -86,25 +96,25 @@ class PeerPolicy:
 
 @dataclass(slots=True)
 class TopicCounters:
-    """What happened in one topic since we joined it."""
+    """Counters of one topic since we joined it."""
 
     joins: int = 0  # Joins accepted
-    joins_refused: int = 0  # over the rate, or no slot that may be taken
+    joins_refused: int = 0  # over the rate limit, or no neighbor could be evicted
     published: int = 0
     delivered: int = 0
     duplicates: int = 0
-    rejected: int = 0  # not accepted by the owner: neither delivered nor passed on
-    spoofed: int = 0  # content does not match the id
+    rejected: int = 0  # refused by the ``accept`` callback: neither delivered nor forwarded
+    spoofed: int = 0  # the content's hash is not the message id
     bytes_delivered: int = 0
     grafts_sent: int = 0
     grafts_received: int = 0
-    grafts_refused: int = 0  # over the rate or asked too often
+    grafts_refused: int = 0  # over the rate limit, or the same payload requested too often
     prunes_sent: int = 0
     prunes_received: int = 0
-    announced: int = 0  # ids heard of in IHave
-    announced_ignored: int = 0  # over a bound
-    broken_promises: int = 0  # Grafts that no payload answered in time
-    repaired: int = 0  # payloads that came from the peer we sent a Graft
+    announced: int = 0  # ids received in IHave messages
+    announced_ignored: int = 0  # ... of these, ignored because a limit was reached
+    broken_promises: int = 0  # Grafts that were not answered with the payload in time
+    repaired: int = 0  # payloads that came from the peer we had sent a Graft
     probes: int = 0
     probes_answered: int = 0
 

@@ -1,4 +1,4 @@
-"""Which network a peer says it is in, for limits that one provider's addresses should not get around."""
+"""Network of a peer's public address, for limits that one provider's customer must not get around."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from functools import lru_cache
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-IPV4_PREFIX = 24  # trust.md S1 and E1: what one customer of a provider gets easily ...
-IPV6_PREFIX = 48  # ... and what an ordinary site has
-CACHED = 256  # peer data of the views of a few topics
+IPV4_PREFIX = 24  # one customer of a provider easily gets several addresses in a /24 ...
+IPV6_PREFIX = 48  # ... and an ordinary site has a whole /48
+CACHED = 256  # as many peer data as the views of a few topics hold
 
 
 @lru_cache(maxsize=CACHED)
 def network_of(data: bytes) -> str | None:
     """Return the network of the first public address in peer data; None without one.
 
-    Local addresses do not count: everybody at one table shares them.
+    Private addresses do not count: all peers on one local network share them.
     """
     try:
         addresses = decode_peer_data(data).addresses

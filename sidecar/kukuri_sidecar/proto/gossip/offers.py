@@ -1,4 +1,4 @@
-"""What a newcomer is told of the past: it asks for nothing that was said before it came."""
+"""Offers: announcements of past messages to a new neighbor. A newcomer ignores those from before its join."""
 
 from __future__ import annotations
 
@@ -8,34 +8,38 @@ from math import inf
 from kukuri_sidecar.proto.gossip.config import MIN_PROBE_AGE_S
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-OFFER_S = 0.5  # an offer follows the new neighbor's yes on the same stream; a lost packet may part them
+# An offer follows the neighbor's acceptance on the same stream; packet loss may delay it this much.
+OFFER_S = 0.5
 
 
 class Offers(dict[EndpointId, float]):
-    """Neighbors whose next announcements may be of the past, each with the time until which they may.
+    """Neighbors whose next announcements may be about the past, each with the time until which they may.
 
-    Only a newcomer has any: whoever was cut off wants to hear what it missed. ``past_s`` is how long members
-    keep payloads for others, 0 where nobody offers them.
+    Only a newcomer has such neighbors: a peer that lost its connection wants to hear what it missed.
+    ``past_s`` is how long members keep payloads for others; 0 if they offer none.
     """
 
     __slots__ = ("_entered_at", "_past_s")
 
     def __init__(self, past_s: float) -> None:
         self._past_s = past_s
-        self._entered_at = inf  # when the first neighbor came, as long as no connection was lost
+        self._entered_at = inf  # when the first neighbor came; -inf once a connection was lost
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Expect an offer of a new neighbor if we are new ourselves."""
+        """Expect an offer from a new neighbor if we are new in the topic ourselves."""
         self._entered_at = min(self._entered_at, now)
         if now < self._entered_at + self._past_s:
             self[peer] = now + OFFER_S
 
     def is_past(self, now: float) -> bool:
-        """Say whether what strangers announce was said before we came: their probes are older than this."""
+        """Return whether announcements by non-neighbors are about messages from before our join.
+
+        Non-neighbors only send partition probes, whose messages are at least ``MIN_PROBE_AGE_S`` old.
+        """
         return self._entered_at <= now < self._entered_at + MIN_PROBE_AGE_S
 
     def cut_off(self) -> None:
-        """A connection was lost: whatever is offered from now on may be what we missed."""
+        """Stop ignoring offers: after a lost connection they may contain messages that we missed."""
         self._entered_at = -inf
         self.clear()
 
@@ -46,9 +50,9 @@ class Offers(dict[EndpointId, float]):
         seen: Container[bytes],
         now: float,
     ) -> tuple[tuple[MessageId, int], ...]:
-        """Return what we may have missed of the announcements of ``sender``, who is one of these neighbors.
+        """Return the announcements that we may have missed. ``sender`` must be one of these neighbors.
 
-        Offers are in order of time: what stands before the first message we have was said before we came.
+        Offers are in order of time: everything before the first message that we have is from before our join.
         """
         if now < self[sender]:
             known = next((i for i, (message_id, _) in enumerate(items) if message_id in seen), None)

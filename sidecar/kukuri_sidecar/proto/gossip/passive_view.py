@@ -1,4 +1,4 @@
-"""HyParView's passive view: members that are no neighbors, who told us of them, and who had to make room."""
+"""HyParView's passive view, with the source of each entry and a reserve of evicted peers."""
 
 from __future__ import annotations
 
@@ -11,21 +11,22 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class PassiveView:
-    """At most ``config.passive_view`` members, and a reserve of those that fell out.
+    """At most ``config.passive_view`` peers, and a reserve of those evicted from a full view.
 
-    Nobody fills it alone, nor with the addresses of one network (trust E1). ``data`` is what peers say of
-    their addresses; it belongs to the owner.
+    Limits per source and per network keep an attacker from filling the view. ``data`` maps peers to their
+    encoded addresses and belongs to the caller.
     """
 
     __slots__ = ("_data", "_reserve", "_rng", "config", "leaving", "refused", "sources", "tips")
 
     def __init__(self, config: MembershipConfig, rng: Rng, data: Mapping[EndpointId, bytes]) -> None:
         self.config = config
-        self.sources: dict[EndpointId, EndpointId | None] = {}  # member -> who told us, None: first hand
-        self.leaving: dict[EndpointId, None] = {}  # members whose connection is about to close
-        self.refused: dict[EndpointId, None] = {}  # members without a slot, as of the last shuffle
-        self.tips: dict[EndpointId, None] = {}  # members that are said to seek, too
-        self._reserve: dict[EndpointId, EndpointId | None] = {}  # fell out of a full view, oldest first
+        # Peer -> the peer that named it, None: known first hand.
+        self.sources: dict[EndpointId, EndpointId | None] = {}
+        self.leaving: dict[EndpointId, None] = {}  # peers whose connection is about to close
+        self.refused: dict[EndpointId, None] = {}  # peers that had no free slot for us since the last shuffle
+        self.tips: dict[EndpointId, None] = {}  # peers that others named because they have free slots too
+        self._reserve: dict[EndpointId, EndpointId | None] = {}  # evicted from a full view, oldest first
         self._rng = rng
         self._data = data
 
@@ -40,17 +41,17 @@ class PassiveView:
 
     @property
     def reserve(self) -> int:
-        """How many wait for the others to die."""
+        """Number of peers in the reserve."""
         return len(self._reserve)
 
     def add(self, peer: EndpointId, data: bytes | None, source: EndpointId | None) -> list[EndpointId]:
-        """Take in a new member that ``source`` told us of; return who had to go."""
+        """Add a peer that ``source`` named; return the peers that were evicted for it."""
         evicted: list[EndpointId | None] = []
         if source is not None:
             told = [p for p, teller in self.sources.items() if teller == source]
             if len(told) >= self.config.max_passive_per_source:
                 evicted.append(self._evict(told))
-        network = network_of(data) if data else None  # local ones are exempt
+        network = network_of(data) if data else None  # None for private addresses, which have no limit
         if network is not None:
             near = [p for p in self.sources if (d := self._data.get(p)) and network_of(d) == network]
             if len(near) >= self.config.max_passive_per_network:
@@ -62,19 +63,19 @@ class PassiveView:
         return [peer for peer in evicted if peer is not None]
 
     def remove(self, peer: EndpointId) -> None:
-        """Forget a member, because it is dead or more than that."""
+        """Remove a peer that is dead, blocked or a neighbor now."""
         self.sources.pop(peer, None)
         self.leaving.pop(peer, None)
         self.refused.pop(peer, None)
         self.tips.pop(peer, None)
 
     def promote(self, peer: EndpointId) -> None:
-        """Let a member go that is our neighbor now."""
+        """Remove a peer that became a neighbor, from the reserve too."""
         self.remove(peer)
         self._reserve.pop(peer, None)
 
     def take_reserve(self, is_welcome: Callable[[EndpointId], bool]) -> None:
-        """Fall back on peers that we had no room for: all others are dead."""
+        """Move peers from the reserve into the view, once all others have been asked without success."""
         for peer in sample(self._rng, list(self._reserve), self.config.passive_view):
             source = self._reserve.pop(peer)
             if is_welcome(peer):

@@ -1,9 +1,8 @@
-"""Payloads that neighbors may ask for, under one byte cap for all topics.
+"""Cache of payloads that neighbors may request, with one byte limit for all topics.
 
-Order of arrival is order of expiry, as with ids (``seen_ids``). A flood leaves tens of thousands for half a
-minute. As objects they would keep apart, long after they are gone, what could go back to the system (trust.md
-G6), and a search for garbage, which stops everything, would look at them. So they lie one behind the other in
-large pieces.
+Payloads expire in the order of their arrival. They are packed into large pieces, because a flood leaves tens
+of thousands of them for half a minute. As objects they would fragment the heap, so that its memory could not
+be returned to the system later, and the garbage collector would have to visit them all.
 """
 
 from __future__ import annotations
@@ -15,20 +14,20 @@ from struct import Struct
 from kukuri_sidecar.wire.gossip_messages import Gossip
 
 PIECE_BYTES = 1 << 14
-ENTRY_BYTES = 220  # of a payload, beside its content: measured
-_HEAD = Struct("=d32sII")  # when it expires, id, hops, size of the content, which follows
+ENTRY_BYTES = 220  # measured memory of a payload, beside its content
+_HEAD = Struct("=d32sII")  # expiry time, id, hops, size of the content that follows
 
 
-class Shelf:
-    """The cached payloads of one topic, the oldest first."""
+class TopicPayloads:
+    """The cached payloads of one topic, oldest first."""
 
     __slots__ = ("_gone", "_oldest_at", "_pieces", "_starts", "content_bytes")
 
     def __init__(self) -> None:
-        self._starts: dict[bytes, int] = {}  # id -> where, as if all pieces had PIECE_BYTES
+        self._starts: dict[bytes, int] = {}  # id -> offset, as if every piece had PIECE_BYTES
         self._pieces: deque[bytearray] = deque()
-        self._gone = 0  # pieces that were before the first one
-        self._oldest_at = 0  # in the first piece
+        self._gone = 0  # pieces that have been removed from the front
+        self._oldest_at = 0  # offset of the oldest payload in the first piece
         self.content_bytes = 0
 
     def __len__(self) -> int:
@@ -48,18 +47,18 @@ class Shelf:
         return bytes(piece[at : at + size]), hops
 
     def newest(self, most: int) -> list[tuple[bytes, int]]:
-        """Return id and hops of up to ``most`` payloads, the latest last."""
+        """Return id and hops of the latest ``most`` payloads, the newest last."""
         starts = list(islice(reversed(self._starts.values()), most))
         heads = [_HEAD.unpack_from(*self._find(start)) for start in reversed(starts)]
         return [(message_id, hops) for _, message_id, hops, _ in heads]
 
     @property
     def expires_at(self) -> float:
-        """When the oldest payload expires."""
+        """Time when the oldest payload expires."""
         return float(_HEAD.unpack_from(self._pieces[0], self._oldest_at)[0])
 
     def add(self, message: Gossip, expires_at: float) -> None:
-        """Keep one more."""
+        """Append a payload."""
         if not self._pieces or len(self._pieces[-1]) >= PIECE_BYTES:
             self._pieces.append(bytearray())
         piece, size = self._pieces[-1], len(message.content)
@@ -69,7 +68,7 @@ class Shelf:
         self.content_bytes += size
 
     def drop_oldest(self) -> int:
-        """Forget one payload; return the size of its content."""
+        """Remove the oldest payload; return the size of its content."""
         piece = self._pieces[0]
         _, message_id, _, size = _HEAD.unpack_from(piece, self._oldest_at)
         del self._starts[message_id]
@@ -80,11 +79,11 @@ class Shelf:
             self._gone += 1
             self._oldest_at = 0
         if not self._starts:
-            self._starts.clear()  # a dict keeps the room of what was deleted
+            self._starts.clear()  # deleting entries does not shrink a dict, clearing does
         return int(size)
 
     def clear(self) -> None:
-        """Forget everything."""
+        """Remove all payloads."""
         self._starts.clear()
         self._gone += len(self._pieces)
         self._pieces.clear()
@@ -96,18 +95,21 @@ class Shelf:
 
 
 class PayloadCache:
-    """Payloads of all topics, each on its topic's shelf; the oldest go first, by age and by bytes."""
+    """Payloads of all topics, each on its topic's shelf.
+
+    The oldest are evicted first, by age and by total size.
+    """
 
     __slots__ = ("_keep_s", "_line", "_max_bytes", "used_bytes")
 
     def __init__(self, *, keep_s: float, max_bytes: int) -> None:
         self._keep_s = keep_s
         self._max_bytes = max_bytes
-        self._line: deque[Shelf] = deque()  # where each payload is, the oldest first
+        self._line: deque[TopicPayloads] = deque()  # the shelf of each payload, oldest payload first
         self.used_bytes = 0
 
-    def put(self, shelf: Shelf, message: Gossip, now: float) -> None:
-        """Keep ``message`` on ``shelf``, making room first if needed."""
+    def put(self, shelf: TopicPayloads, message: Gossip, now: float) -> None:
+        """Store ``message`` on ``shelf``; evict the oldest payloads above the limit."""
         if message.id in shelf:
             return
         shelf.add(message, now + self._keep_s)
@@ -116,19 +118,19 @@ class PayloadCache:
         while self.used_bytes > self._max_bytes:
             self._drop_oldest()
 
-    def empty(self, shelf: Shelf) -> None:
-        """Forget all payloads of a topic."""
+    def empty(self, shelf: TopicPayloads) -> None:
+        """Remove all payloads of a topic."""
         self.used_bytes -= ENTRY_BYTES * len(shelf) + shelf.content_bytes
         shelf.clear()
         self._line = deque(where for where in self._line if where is not shelf)
 
     def expire(self, now: float) -> None:
-        """Forget what is too old."""
+        """Remove expired payloads."""
         while self._line and now >= self._line[0].expires_at:
             self._drop_oldest()
 
     def due(self) -> float | None:
-        """Return when the oldest payload expires."""
+        """Return when the oldest payload expires, None when there is none."""
         return self._line[0].expires_at if self._line else None
 
     def _drop_oldest(self) -> None:

@@ -1,7 +1,8 @@
-"""PlumTree broadcast for one topic (Leitão et al., SRDS 2007), as iroh-gossip v0.101.0 speaks it.
+"""PlumTree broadcast for one topic (Leitão et al., SRDS 2007), wire-compatible with iroh-gossip v0.101.0.
 
-Payloads go to eager neighbors, announcements (IHave) to lazy ones; a payload that stays away is asked for
-(Graft), one that comes twice makes its link lazy (Prune). Knows which peers are neighbors, not why.
+Eager neighbors get payloads, lazy ones announcements (IHave). A payload that was announced and does not
+arrive is requested (Graft); a duplicate makes its link lazy (Prune). "p. n" in comments is a page of the
+paper.
 """
 
 from __future__ import annotations
@@ -17,10 +18,14 @@ from kukuri_sidecar.proto.gossip.events import Delivered, GossipEffect, Promises
 from kukuri_sidecar.proto.gossip.graft_timing import MAX_REMEMBERED_REPAIRS, GraftTiming
 from kukuri_sidecar.proto.gossip.limits import Buckets, GraftAnswers, TopicCounters, Total
 from kukuri_sidecar.proto.gossip.offers import Offers
-from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache, Shelf
+from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache, TopicPayloads
 from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
 from kukuri_sidecar.proto.gossip.source_trees import OwnTree, SourceTrees
-from kukuri_sidecar.proto.gossip.unkept_promises import MAX_BRINGERS, MAX_UNKEPT, UnkeptPromises
+from kukuri_sidecar.proto.gossip.undelivered_announcements import (
+    MAX_BRINGERS,
+    MAX_UNKEPT,
+    UndeliveredAnnouncements,
+)
 from kukuri_sidecar.wire.gossip_messages import (
     TREE_TRAILER_BYTES,
     Gossip,
@@ -34,28 +39,30 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 Peers = tuple[EndpointId, ...]
 
 MAX_ROUND = 0xFFFF  # u16 on the wire; we saturate, upstream adds unchecked
-MAX_TARGET_SETS = 64  # senders for which we keep the receivers ready; only neighbors come often
+MAX_TARGET_SETS = 64  # senders whose receivers are cached; only neighbors send often
 
 _PRUNE = Prune()
-_SEND_ALL = Graft(None, MAX_ROUND)  # to sidecars: somebody who brought us payloads has left
+# To sidecars only: send us everything, because a neighbor that delivered to us has left.
+_SEND_ALL = Graft(None, MAX_ROUND)
 
 
 class _Missing:
-    """A payload that was announced and has not come."""
+    """A payload that was announced and has not arrived."""
 
     __slots__ = ("asked", "due", "heard_at", "sources")
 
     def __init__(self, heard_at: float) -> None:
         self.heard_at = heard_at
-        self.sources: dict[EndpointId, int] = {}  # who promised it, with the round; oldest first
-        self.asked: EndpointId | None = None  # a Graft is out to this peer
-        self.due = inf  # the live timer; other timers of this id are void
+        self.sources: dict[EndpointId, int] = {}  # peers that announced it -> round, oldest first
+        self.asked: EndpointId | None = None  # the peer that has been sent a Graft
+        self.due = inf  # the valid timer; other timers of this id are ignored
 
 
 class PlumTree:
-    """The broadcast tree of one topic. Methods append to ``out``; ``due`` is the next deadline.
+    """The broadcast tree of one topic. Methods append their effects to ``out``; ``due`` is the next deadline.
 
-    ``eager`` and ``lazy`` together are exactly the neighbors (U6: strangers are served, never enrolled).
+    ``eager`` and ``lazy`` together are exactly the neighbors. Other peers get answers but never enter either
+    set; with upstream they do, and are dialled for nothing later.
     """
 
     __slots__ = (
@@ -127,8 +134,8 @@ class PlumTree:
         self.seen = SeenIds(config.seen_s)
         self.timing = GraftTiming(config)
         self._offers = Offers(config.cache_s if config.max_offered else 0.0)
-        self._shelf = Shelf()
-        self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}  # sender -> receivers
+        self._shelf = TopicPayloads()
+        self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}  # sender -> (eager, lazy) receivers
         self._announcements = Announcements(
             topic_id, wait_s=config.dispatch_s, ids_per_frame=self._ids_per_frame
         )
@@ -137,15 +144,17 @@ class PlumTree:
         )
         self._missing: dict[MessageId, _Missing] = {}  # oldest first
         self._promised: dict[EndpointId, dict[MessageId, None]] = {}
-        self._in_flight: dict[EndpointId, int] = {}  # Grafts without payload so far
-        self._unkept = UnkeptPromises(config.missing_s)
-        self._timers: list[tuple[float, int, MessageId]] = []  # heap; an entry is void unless its id says so
+        self._in_flight: dict[EndpointId, int] = {}  # peer -> Grafts without a payload so far
+        self._unkept = UndeliveredAnnouncements(config.missing_s)
+        # Heap; an entry counts only if it equals ``due`` of its id.
+        self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
-        self._steering: bytes = b""  # the message whose copies may change the tree ...
-        self._steers_until = -inf  # ... as long as this
-        self._rests = False  # nobody waits for the tree: it changes rarely
-        self._cut_until = -inf  # somebody who may have brought us payloads has just left
-        self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)  # who would replace whom, for how many now
+        self._steering: bytes = b""  # the message whose duplicates may change the tree ...
+        self._steers_until = -inf  # ... until this time
+        self._rests = False  # all neighbors get copies, so the tree need not change often
+        self._cut_until = -inf  # an eager neighbor has just left: request missing payloads sooner
+        # Closer peer, current sender, payloads in a row.
+        self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
         )
@@ -160,27 +169,27 @@ class PlumTree:
     # --- neighbors ---------------------------------------------------------------------------------------
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Add a neighbor; payloads flow until one of us prunes."""
+        """Add a neighbor as eager: payloads flow until one side prunes."""
         self.eager[peer] = None
         self._targets.clear()
         self._offers.neighbor_up(peer, now)
 
     def offer_recent(self, peer: EndpointId, now: float) -> None:
-        """Announce the latest payloads to a new neighbor: a cut may have kept it from all who had them."""
+        """Announce the latest payloads to a new neighbor, which may have been cut off from the swarm."""
         for message_id, hops in self._shelf.newest(self._config.max_offered):
             self._announce((peer,), MessageId(message_id), hops, now)
 
     def withheld(self, peer: EndpointId, message_id: MessageId, hops: int, now: float) -> None:
-        """Announce a payload that did not go to ``peer`` after all, as long as we can still give it."""
+        """Announce a payload that was not sent to ``peer`` after all, if it is still cached."""
         if message_id in self._shelf:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """A connection was lost: whatever is offered from now on may be what we missed."""
+        """Stop ignoring old announcements, because a lost connection may have cost us those messages."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
-        """Remove a neighbor and its promises (p. 9); the others bring what it brought."""
+        """Remove a neighbor and its announcements (p. 9), and ask the others for what it used to deliver."""
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -195,7 +204,7 @@ class PlumTree:
                 out.append(Send(takers, self._topic_id, _SEND_ALL))
 
     def forget_promises(self, peer: EndpointId) -> None:
-        """Expect nothing from ``peer`` any more: it cannot be reached."""
+        """Stop expecting payloads from ``peer``, because it cannot be reached."""
         self._in_flight.pop(peer, None)
         for message_id in self._promised.pop(peer, ()):
             missing = self._missing[message_id]
@@ -206,7 +215,7 @@ class PlumTree:
                 self._drop_missing(message_id, missing)
 
     def close(self) -> None:
-        """Give back what the topic holds of shared budgets."""
+        """Release the topic's share of common budgets."""
         for peer in (*self.eager, *self.lazy):
             self._trees.forget(peer)
         self._payloads.empty(self._shelf)
@@ -216,7 +225,7 @@ class PlumTree:
     # --- messages ----------------------------------------------------------------------------------------
 
     def broadcast(self, message_id: MessageId, content: bytes, now: float, out: list[GossipEffect]) -> None:
-        """Publish to the swarm; an id that we have seen is only announced to the neighbors."""
+        """Publish to the swarm. An id that was seen before is only announced to the neighbors."""
         self._counters.published += 1
         message = Gossip(message_id, content, 0)
         if self._copies.covers(content) and any(map(self._copies.is_taker, (*self.eager, *self.lazy))):
@@ -225,12 +234,12 @@ class PlumTree:
                 message = in_tree
         self._payloads.put(self._shelf, message, now)
         if message_id in self.seen:
-            # The payload again would make everybody who has it prune us (U14).
+            # Peers that have the payload would answer a second copy with a Prune.
             self._announce((*self.eager, *self.lazy), message_id, 0, now)
             return
         self.seen.add(message_id, now)
         self._steer(message_id, content, now)
-        if not self.eager:  # nobody would get it without asking
+        if not self.eager:  # only lazy neighbors: the payload would have to wait for a Graft
             for peer in tuple(self.lazy):
                 self._to_eager(peer)
         self._spread(message, *self._receivers(None), now, out)
@@ -239,20 +248,20 @@ class PlumTree:
             self._drop_missing(message_id, missing)
 
     def broadcast_to_neighbors(self, message_id: MessageId, content: bytes, out: list[GossipEffect]) -> None:
-        """Publish to all neighbors, the lazy ones too (U9), and no further."""
+        """Publish to all neighbors, which do not forward it. Upstream leaves out the lazy ones."""
         self._counters.published += 1
         everybody = (*self.eager, *self.lazy)
         if everybody:
             out.append(Send(everybody, self._topic_id, Gossip(message_id, content, None)))
 
     def gossip(self, sender: EndpointId, message: Gossip, now: float, out: list[GossipEffect]) -> None:
-        """Take a payload: deliver, pass on and announce it, unless it is known or false."""
+        """Handle a payload: deliver, forward and announce it, unless it is a duplicate or its id is wrong."""
         message_id, content, hops, tree = message
         counters = self._counters
         if self._unkept.due != inf:
             self._unkept.brought(sender, now)
         if message_id in self.seen:
-            # Not hashed: whatever the content is, we have the real one.
+            # No need to hash the content: the genuine one is known already.
             counters.duplicates += 1
             if hops is not None:
                 self._on_duplicate(sender, message, now, out)
@@ -262,7 +271,7 @@ class PlumTree:
             counters.spoofed += 1
             return
         if not self._accept(sender, content, now):
-            # Seen all the same: it is not asked for again, and nobody gets it from us.
+            # Mark it as seen all the same, so that it is neither requested again nor forwarded.
             counters.rejected += 1
             self.seen.add(digest, now)
             if (unwanted := self._missing.get(message_id)) is not None:
@@ -293,7 +302,7 @@ class PlumTree:
         out.append(Delivered(self._topic_id, message_id, content, sender, hops))
 
     def ihave(self, sender: EndpointId, message: IHave, now: float) -> None:
-        """Take announcements; what does not come by itself is asked for later."""
+        """Handle announcements; payloads that do not arrive by themselves are requested later."""
         items = message.items
         if sender in self._offers:
             items = self._offers.since_we_came(sender, items, self.seen, now)
@@ -316,7 +325,7 @@ class PlumTree:
             del self._promised[sender]
 
     def graft(self, sender: EndpointId, message: Graft, now: float, out: list[GossipEffect]) -> None:
-        """Make the link eager; send the payload that was asked for if we have it."""
+        """Make the link eager; send the requested payload if it is cached."""
         self._counters.grafts_received += 1
         if message == _SEND_ALL:
             self._trees.forget(sender)
@@ -332,14 +341,14 @@ class PlumTree:
             self._counters.grafts_refused += 1
 
     def prune(self, sender: EndpointId) -> None:
-        """Make the link lazy: the neighbor gets our payloads from somebody else."""
+        """Make the link lazy: the neighbor gets our payloads from another peer."""
         self._counters.prunes_received += 1
         self._to_lazy(sender)
 
     # --- time --------------------------------------------------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Do what is due by ``now``."""
+        """Run everything that is due by ``now``."""
         for announcements in (self._announcements, self._late_announcements):
             if now >= announcements.due:
                 announcements.send(self.eager | self.lazy, out)
@@ -362,7 +371,7 @@ class PlumTree:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         config, promised, in_flight = self._config, self._promised.values(), self._in_flight.values()
         rated = max(len(self._ids_rate), self._answers.peers)
         return {
@@ -386,14 +395,17 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        self._offers.pop(peer, None)  # payloads flowed: what it announces from now on is of today
+        self._offers.pop(peer, None)  # it has sent payloads, so its next announcements are about new messages
         if peer in self.eager:
             del self.eager[peer]
             self.lazy[peer] = None
             self._targets.clear()
 
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
-        """Make whoever brought a new payload eager: at once, or if it was a copy as the tree allows."""
+        """Make the sender of a new payload eager.
+
+        A copy has this effect only if its message may change the tree.
+        """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
                 return
@@ -402,7 +414,7 @@ class PlumTree:
         self._to_eager(sender)
 
     def _receivers(self, sender: EndpointId | None) -> tuple[Peers, Peers]:
-        """Return who gets the payload and who the announcement of a message from ``sender``."""
+        """Return which peers get the payload, and which the announcement, of a message from ``sender``."""
         receivers = self._targets.get(sender)
         if receivers is None:
             eager = tuple(peer for peer in self.eager if peer != sender)
@@ -414,21 +426,22 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Let a new message lead the tree if its turn has come."""
+        """Choose the message that may change the tree, see ``_steers``."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._rests and not is_copied):
             self._steering = message_id
-            # What is copied to everybody does not wait for the tree.
+            # The tree matters little while every neighbor gets a copy anyway.
             self._rests = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
             self._steers_until = now + (self._config.calm_steer_s if self._rests else self._config.steer_s)
 
     def _steers(self, message_id: MessageId, now: float) -> bool:
-        """Say whether copies of this message may change the tree.
+        """Return whether duplicates of this message may change the tree.
 
-        The paths of one message form a tree. Cuts that follow several messages at once do not: after a burst
-        upstream's nodes have cut nearly all links, and one payload in five has to be asked for. So of all
-        messages within ``steer_s`` the one with the smallest id leads; all nodes see about the same ones.
+        The paths of one message form a tree, but links pruned after several messages at once do not leave
+        one: after a burst upstream's nodes have pruned nearly all links, and one payload in five has to be
+        requested. So only one message per ``steer_s`` counts, the one with the smallest id; all nodes see
+        about the same messages and choose the same one.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -444,14 +457,16 @@ class PlumTree:
             return
         self._to_lazy(sender)
         self._counters.prunes_sent += 1
-        out.append(Send((sender,), self._topic_id, _PRUNE))  # to strangers too, they may count us as eager
+        # To non-neighbors too, which may count us as eager.
+        out.append(Send((sender,), self._topic_id, _PRUNE))
 
     def _spread(
         self, message: Gossip, eager: Peers, lazy: Peers, now: float, out: list[GossipEffect]
     ) -> None:
-        """Send a new payload to ``eager`` and to who takes copies; announce it to the others.
+        """Send a new payload to ``eager`` and to neighbors that take copies; announce it to the others.
 
-        Nobody gets a copy whom its tree serves otherwise: he hears of it later, should that fail.
+        A neighbor that another peer serves by the source tree gets a late announcement instead, in case that
+        fails.
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -484,7 +499,7 @@ class PlumTree:
         promised: dict[MessageId, None],
         now: float,
     ) -> bool:
-        """Note a promise; False when a bound forbids it (U17)."""
+        """Record an announced payload as missing; return False if a limit forbids it."""
         config = self._config
         missing = self._missing.get(message_id)
         if missing is None:
@@ -506,7 +521,7 @@ class PlumTree:
         missing.sources[sender] = hops
         promised[message_id] = None
         if missing.due == inf:
-            # Without an eager neighbor nobody is going to send it by himself.
+            # Without an eager neighbor no peer will send the payload unasked.
             wait_s = self.timing.timeout_s
             if config.adaptive_graft and not self.eager:
                 wait_s = 0.0
@@ -524,7 +539,10 @@ class PlumTree:
         self.due = min(self.due, at)
 
     def _ask(self, message_id: MessageId, missing: _Missing, now: float, out: list[GossipEffect]) -> None:
-        """The payload did not come in time: ask the first peer that promised it and has time for us."""
+        """Request a payload that did not arrive in time.
+
+        Peers with too many unanswered Grafts are not asked.
+        """
         missing.due = inf
         if missing.asked is not None:
             self._counters.broken_promises += 1
@@ -544,14 +562,14 @@ class PlumTree:
             # "another timer [...] to ensure that the message will be requested to another neighbor" (p. 9)
             self._arm(message_id, missing, now + self.timing.retry_s)
         else:
-            self._drop_missing(message_id, missing)  # another announcement would start again
+            self._drop_missing(message_id, missing)  # a later announcement starts again
 
     def _first_expiry(self) -> float:
         oldest = next(iter(self._missing.values())).heard_at if self._missing else inf
         return min(oldest + self._config.missing_s, self._unkept.due)
 
     def _expire(self, now: float, out: list[GossipEffect]) -> None:
-        """Give up payloads that were announced and never came, and say whose word that was."""
+        """Give up announced payloads that never came, and report peers that announced non-existent ones."""
         expired: list[tuple[MessageId, _Missing]] = []
         for message_id, oldest in self._missing.items():
             if now < oldest.heard_at + self._config.missing_s:
@@ -564,7 +582,7 @@ class PlumTree:
         out += [PromisesBroken(*liar) for liar in self._unkept.judge(self.seen, now).items()]
 
     def _settle(self, missing: _Missing) -> None:
-        """The Graft that is out is answered, or never will be."""
+        """Close the pending Graft: it has been answered or never will be."""
         peer, missing.asked = missing.asked, None
         if peer is not None and peer in self._in_flight:
             self._in_flight[peer] -= 1
@@ -579,7 +597,7 @@ class PlumTree:
         now: float,
         out: list[GossipEffect],
     ) -> None:
-        """An announced payload came: learn from the time it took, and prefer a much shorter path."""
+        """Handle the arrival of an announced payload: learn from its delay, prefer a much shorter path."""
         message_id = onward.id
         if missing.asked == sender:
             self._counters.repaired += 1
@@ -596,12 +614,12 @@ class PlumTree:
         if not self._steers(message_id, now):
             return
         if best not in self.lazy and best not in self.eager:
-            return  # a stranger's short path is no part of our tree
+            return  # a short path through a non-neighbor is not part of our tree
         count = self._shortcut[2] + 1 if self._shortcut[:2] == (best, sender) else 1
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # Upstream sends no Graft to an eager peer; but one that announces counts us as lazy.
+        # Upstream sends no Graft to an eager peer. But a peer that announces counts us as lazy.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))
@@ -620,7 +638,7 @@ class PlumTree:
             self._release(peer, message_id)
 
     def _release(self, peer: EndpointId, message_id: MessageId) -> None:
-        """``peer`` no longer owes us ``message_id``."""
+        """Forget that ``peer`` announced ``message_id``."""
         promised = self._promised.get(peer)
         if promised is not None:
             promised.pop(message_id, None)
@@ -629,7 +647,7 @@ class PlumTree:
 
 
 def _gossip_size(message: Gossip) -> int:
-    """Return an upper bound of the body's size that is exact where it matters, near the frame limit."""
+    """Return an upper bound of the body's size, which is exact near the frame limit, where it matters."""
     hops = message.round or 0
     length = len(message.content)
     trailer = TREE_TRAILER_BYTES if message.tree else 0

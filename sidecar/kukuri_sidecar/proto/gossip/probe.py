@@ -1,8 +1,9 @@
-"""Finding lost parts of a topic: upstream's partitions never heal by themselves (U12, gossip-wire section 7).
+"""Partition probe: finds parts of a topic's swarm that have lost each other.
 
-A swarm that was split keeps two complete memberships that do not know each other. So we announce a message
-that everybody must have by now to one member outside our view. Who has it stays silent; who asks for it is in
-another part, and gets the payload and our Join. Upstream's nodes answer announcements of strangers, too.
+With iroh-gossip partitions never heal by themselves: each part has a complete membership that does not know
+the other one. So we announce a message that every member must have by now to one member outside our view. If
+it has the message, it stays silent. If it asks for it, it is in another part, and gets the payload and our
+Join. iroh-gossip's nodes answer announcements from non-neighbors, too.
 """
 
 from __future__ import annotations
@@ -21,22 +22,22 @@ from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-PROBE_ROUND = 1  # the hop count of the announcement; short enough to be believed, of no other use
-KNOWN_EVERY = 4  # one probe in so many goes to a passive peer: a part may have shrunk to those
-MAX_PROBED = 16  # answers come within a second, probes every 20
-SPREAD = 0.5  # intervals vary by a quarter either way: nodes that started together must not probe together
+PROBE_ROUND = 1  # hop count in the announcement; any plausible value will do
+KNOWN_EVERY = 4  # one probe in this many goes to a passive peer, which may be in another part as well
+MAX_PROBED = 16  # answers come within a second, probes are sent every 20 s
+SPREAD = 0.5  # intervals vary by 25 % either way, so that nodes that started together do not probe together
 
 
 @dataclass(slots=True)
 class _Member:
-    """Somebody who was in this topic, and how to reach it."""
+    """A present or former member of the topic, and its encoded addresses."""
 
     heard_at: float
     data: bytes | None
 
 
 class Probe:
-    """Whom we remember of one topic, and when to look for them."""
+    """Remembered members of one topic, and the times to probe them."""
 
     __slots__ = (
         "_config",
@@ -61,44 +62,46 @@ class Probe:
         self._config = config
         self._rng = rng
         self._counters = counters
-        self._members: dict[EndpointId, _Member] = {}  # former and present neighbors, longest unheard first
-        self._discovered: dict[EndpointId, None] = {}  # from outside the swarm, oldest first
+        # Former and present neighbors, least recently heard first.
+        self._members: dict[EndpointId, _Member] = {}
+        self._discovered: dict[EndpointId, None] = {}  # found by discovery, oldest first
         self._messages: deque[tuple[float, MessageId]] = deque()  # one per second, oldest first
-        self._probed: dict[EndpointId, MessageId] = {}  # who may answer, the latest last
+        # Peers that may answer -> the announced message, the latest last.
+        self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        self.note_at = 0.0 if config.enabled else inf  # when the next message is worth remembering
+        self.note_at = 0.0 if config.enabled else inf  # when to remember the next message
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
     # --- what happens in the topic -----------------------------------------------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
-        """Remember one message per second; call when ``now >= note_at``."""
+        """Remember a message for probes, one per second; call when ``now >= note_at``."""
         self.note_at = now + 1.0
         self._messages.append((now, message_id))
         while self._messages[0][0] < now - self._config.max_age_s:
             self._messages.popleft()
 
     def remember(self, peer: EndpointId, data: bytes | None, now: float) -> None:
-        """``peer`` proved to be a member: it is our neighbor now, or was until now."""
+        """Remember ``peer``, which is our neighbor now or was until now."""
         old = self._members.pop(peer, None)
         self._members[peer] = _Member(now, data or (old.data if old else None))
         if len(self._members) > self._config.max_remembered:
             del self._members[next(iter(self._members))]
 
     def learn_data(self, peer: EndpointId, data: bytes) -> None:
-        """Members tell where ``peer`` is; noted for those whom we remember."""
+        """Update the addresses of ``peer`` if it is remembered."""
         if (member := self._members.get(peer)) is not None:
             member.data = data
 
     def forget(self, peer: EndpointId) -> None:
-        """``peer`` left the topic, or is not welcome."""
+        """Forget ``peer``: it left the topic or is blocked."""
         self._members.pop(peer, None)
         self._discovered.pop(peer, None)
 
     def discovered(self, peers: Iterable[EndpointId]) -> None:
-        """Take members that were found outside the swarm."""
+        """Add members that discovery found."""
         for peer in peers:
             self._discovered.pop(peer, None)
             self._discovered[peer] = None
@@ -106,12 +109,12 @@ class Probe:
                 del self._discovered[next(iter(self._discovered))]
 
     def lonely(self, now: float) -> None:
-        """The last neighbor is gone: look for somebody soon."""
+        """Probe soon: the last neighbor is gone."""
         if self._config.enabled:
             self.due = min(self.due, now + 1.0)
 
     def network_changed(self, now: float) -> None:
-        """Look soon, whatever the topic looks like."""
+        """Probe soon, even if the topic has enough neighbors."""
         if self._config.enabled:
             self._has_network_changed = True
             self.due = min(self.due, now + 1.0)
@@ -119,7 +122,7 @@ class Probe:
     def grafted(
         self, sender: EndpointId, message_id: MessageId | None, membership: HyParView, now: float
     ) -> bool:
-        """Say whether this Graft shows that ``sender`` is in another part of the swarm: join it then."""
+        """Return whether this Graft shows that ``sender`` is in another part of the swarm: join it then."""
         if message_id is None or self._probed.get(sender) != message_id:
             return False
         del self._probed[sender]
@@ -127,7 +130,7 @@ class Probe:
         return sender not in membership.active and self._joins.take(now)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         return {
             "gossip.remembered": (len(self._members), self._config.max_remembered),
             "gossip.discovered": (len(self._discovered), self._config.max_discovered),
@@ -137,7 +140,7 @@ class Probe:
     # --- time --------------------------------------------------------------------------------------------
 
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
-        """Probe or join one peer, if there is reason to."""
+        """Probe one peer or send it a Join, if there is reason to."""
         config = self._config
         is_lonely = not membership.active
         self.due = now + self._wait(config.join_interval_s if is_lonely else config.interval_s)
@@ -173,13 +176,13 @@ class Probe:
         out.append(Send((target,), self._topic_id, IHave(((message_id, PROBE_ROUND),))))
 
     def _tell_address(self, target: EndpointId, out: list[GossipEffect]) -> None:
-        """The driver may have forgotten long since what we remember."""
+        """Tell the driver the peer's addresses, which it may have forgotten."""
         member = self._members.get(target)
         if member is not None and member.data:
             out.append(PeerDataLearned(target, member.data))
 
     def _message(self, now: float) -> MessageId | None:
-        """Return the latest message that everybody in our part must have by now."""
+        """Return the latest message that every member of our part must have by now."""
         config = self._config
         for at, message_id in reversed(self._messages):
             if now >= at + config.min_age_s:
@@ -187,7 +190,7 @@ class Probe:
         return None
 
     def _pick(self, membership: HyParView) -> EndpointId | None:
-        """Return a known peer outside the view, rather one that our part of the swarm does not know of."""
+        """Pick a known peer outside the active view, preferably one outside the passive view too."""
 
         def is_candidate(peer: EndpointId) -> bool:
             return not membership.needs(peer) and membership.is_eligible(peer)

@@ -1,4 +1,4 @@
-"""Whom we have asked to be our neighbor, and how long we wait for the answer."""
+"""Neighbor requests that wait for an answer, with their deadlines."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from math import inf
 
 from kukuri_sidecar.wire.ids import EndpointId
 
-STALL_S = 0.2  # architecture §7: later than this is our own stall, and no peer's fault
+STALL_S = 0.2  # a deadline noticed later than this means that our process stalled, not that the peer is late
 
 
 @dataclass(slots=True)
@@ -15,12 +15,12 @@ class Request:
     """A Neighbor message that waits for its answer."""
 
     deadline: float
-    is_choice: bool  # our own idea (a refill), not a walk's
-    is_stretched: bool = False  # got more time once, after a stall of ours
+    is_choice: bool  # we chose the peer for a free slot; it was not named by a ForwardJoin
+    is_stretched: bool = False  # the deadline was extended once, after our process stalled
 
 
 class Requests(dict[EndpointId, Request]):
-    """The requests that are out, the oldest first; ``timeout_s`` is what each gets again after a stall."""
+    """Pending requests, the oldest first. ``timeout_s`` is the extension after a stall of our process."""
 
     __slots__ = ("_timeout_s",)
 
@@ -28,11 +28,14 @@ class Requests(dict[EndpointId, Request]):
         self._timeout_s = timeout_s
 
     def due(self) -> float:
-        """Return when the next answer is late, ``inf`` when none can be."""
+        """Return the earliest deadline, ``inf`` without requests."""
         return min((request.deadline for request in self.values()), default=inf)
 
     def expired(self, now: float) -> list[EndpointId]:
-        """Return whose answer has not come in time; those whom we slept through get more time instead."""
+        """Return the peers whose answer is late.
+
+        After a stall of our process extend the deadline once instead.
+        """
         late = []
         for peer, request in self.items():
             if now >= request.deadline + STALL_S and not request.is_stretched:

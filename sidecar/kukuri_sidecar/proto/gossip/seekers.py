@@ -1,7 +1,6 @@
-"""Peers that we had no slot for. Each has a free one itself, so that two of them need one another.
+"""Peers that we refused because all our slots were taken. They have free slots, so two of them can pair up.
 
-When nearly all views are full, the few peers with free slots do not find each other by chance. Knows ids and
-peer data only; who is worth naming is the membership's business.
+When nearly all views are full, the few peers with free slots do not find each other by chance.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Seekers:
-    """The latest ``limit`` of them, each for ``keep_s`` and for one use."""
+    """The latest ``limit`` refused peers, each for ``keep_s`` seconds and for one use."""
 
     __slots__ = ("_keep_s", "_limit", "_seekers")
 
@@ -19,22 +18,22 @@ class Seekers:
         self._keep_s = keep_s
         self._seekers: dict[
             EndpointId, tuple[float, bytes | None]
-        ] = {}  # when and where from, the latest last
+        ] = {}  # time of the refusal and peer data, the latest last
 
     def __len__(self) -> int:
         return len(self._seekers)
 
     def note(self, peer: EndpointId, data: bytes | None, now: float) -> None:
-        """Remember a peer that asked in vain, with its peer data."""
+        """Remember a refused peer with its peer data."""
         self._seekers.pop(peer, None)
         self._seekers[peer] = (now, data)
         if len(self._seekers) > self._limit:
             del self._seekers[next(iter(self._seekers))]
 
     def fresh(self, now: float) -> list[EndpointId]:
-        """Return who may still seek, the latest first."""
+        """Return the peers that may still have a free slot, the latest first."""
         return [peer for peer, (at, _) in reversed(self._seekers.items()) if now < at + self._keep_s]
 
     def take(self, peer: EndpointId) -> bytes | None:
-        """Forget ``peer``; return the peer data it gave."""
+        """Remove ``peer``; return its peer data."""
         return self._seekers.pop(peer, (0.0, None))[1]

@@ -1,7 +1,7 @@
-"""Ids of messages, against duplicates.
+"""Ids of recent messages, to detect duplicates.
 
-Retention is constant, so order of arrival is order of expiry: no heap. Expiry runs on a coarse tick; an id
-may live up to one tick longer than its time, as upstream's.
+All ids are kept for the same time, so they expire in the order of their arrival and need no heap. Expiry runs
+on a coarse tick: an id may live up to one tick longer, as in iroh-gossip.
 """
 
 from __future__ import annotations
@@ -13,30 +13,31 @@ from typing import Any
 
 
 class SeenIds:
-    """Ids of one topic's messages, in the order in which they came, for ``keep_s`` seconds.
+    """Ids of one topic's messages in the order of their arrival, kept for ``keep_s`` seconds.
 
-    A flood leaves tens of thousands for a minute and a half. As objects they would keep apart, long after
-    they are gone, what could go back to the system (G6); here each takes 18 bytes of a few large pieces.
-    Eight bytes and the shelf tell ids apart: nobody finds a message that passes for another's.
+    A flood leaves tens of thousands of them for a minute and a half. As objects they would fragment the heap,
+    so that its memory could not be returned to the system later; here each takes 18 bytes in a few large
+    arrays. An id is recognized by its shelf and eight more bytes, 74 bits in all: too many for an attacker to
+    craft a message that is mistaken for another one.
     """
 
     __slots__ = ("_came_at", "_keep_s", "_shelves", "_where")
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
-        self._shelves: dict[int, bytearray] = {}  # eight bytes of each id, the oldest first
-        self._where = array("H")  # on which shelf each id is, the oldest first ...
-        self._came_at = array("d")  # ... and since when
+        self._shelves: dict[int, bytearray] = {}  # shelf -> eight bytes of each of its ids, oldest first
+        self._where = array("H")  # the shelf of each id, oldest first ...
+        self._came_at = array("d")  # ... and its arrival time
 
     def __len__(self) -> int:
         return len(self._where)
 
-    def __contains__(self, message_id: Any) -> bool:  # Any: `Container` lets everything in
+    def __contains__(self, message_id: Any) -> bool:  # Any: ``Container`` accepts every type
         shelf = self._shelves.get(message_id[0] << 2 | message_id[1] >> 6)
         return shelf is not None and message_id[2:10] in shelf
 
     def add(self, message_id: bytes, now: float) -> None:
-        """Remember an id that is not known yet."""
+        """Add an id that is not known yet."""
         where = message_id[0] << 2 | message_id[1] >> 6
         shelf = self._shelves.get(where)
         if shelf is None:
@@ -46,11 +47,11 @@ class SeenIds:
         self._came_at.append(now)
 
     def expire(self, now: float) -> None:
-        """Forget ids whose time has come."""
+        """Remove expired ids."""
         self.forget_oldest(bisect_right(self._came_at, now, key=lambda came_at: came_at + self._keep_s))
 
     def forget_oldest(self, count: int) -> None:
-        """Forget up to ``count`` ids."""
+        """Remove up to ``count`` ids, oldest first."""
         for where, gone in Counter(self._where[:count]).items():
             shelf = self._shelves[where]
             del shelf[: 8 * gone]
@@ -60,5 +61,5 @@ class SeenIds:
         del self._came_at[:count]
 
     def due(self) -> float | None:
-        """Return when the oldest id is to be forgotten."""
+        """Return when the oldest id expires, None when there is none."""
         return self._came_at[0] + self._keep_s if self._came_at else None

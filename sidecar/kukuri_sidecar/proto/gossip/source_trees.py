@@ -1,8 +1,9 @@
-"""Trees of shortest ways, one for each publisher: every sidecar sends on only what nobody else brings sooner.
+"""Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-The first of a publisher's small messages floods. Who brings it although we have it got it without us, so what
-follows the same tree does not go there. Whoever we brought it to first never sends it back: its link stays,
-and such links reach everybody. That is flood and prune, as in DVMRP (RFC 1075), without a word about it.
+The first small message of a publisher is flooded. A neighbor that sends it to us although we have it got it
+from another peer, so later messages of the same tree are not sent there. A neighbor that first got it from us
+never sends it back: that link stays in the tree, and such links reach every peer. This needs no control
+messages.
 """
 
 from __future__ import annotations
@@ -12,26 +13,28 @@ from math import inf
 from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-MAX_TREES = 1_024  # ours, of all topics, the oldest out: what follows a forgotten one floods
-MESSAGES = 16  # ours: so many follow a tree, then the next one grows, for neighbors change
-SILENCE_S = 30.0  # ours: who says something so rarely floods: that is cheap, and nothing is lost on one way
-DOUBT_S = 60.0  # ours: who had to ask for a payload gets all of them so long: somebody may be dropping them
+MAX_TREES = 1_024  # for all topics; messages of a forgotten tree are flooded
+MESSAGES = 16  # messages per tree; then a new one is built, because neighbors change
+# After such a pause a message is flooded again, which is cheap when rare and survives a bad link.
+SILENCE_S = 30.0
+# A neighbor that had to request a payload gets all of them for this long, as a peer may be dropping them.
+DOUBT_S = 60.0
 
 
 class SourceTrees:
-    """Which neighbors get a tree's payloads from others. Shared by all topics: names of trees are unique."""
+    """For each tree, the neighbors that other peers serve. Shared by all topics, as tree ids are unique."""
 
     __slots__ = ("_doubted", "_served")
 
     def __init__(self) -> None:
-        self._served: dict[bytes, set[EndpointId]] = {}  # tree -> the neighbors who need nothing from us
-        self._doubted: dict[EndpointId, float] = {}  # neighbors who need everything, until when
+        self._served: dict[bytes, set[EndpointId]] = {}  # tree -> neighbors that need nothing from us
+        self._doubted: dict[EndpointId, float] = {}  # neighbors that need everything -> until when
 
     def __len__(self) -> int:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Note which neighbor had a message without us, if it is the one that a tree grows from."""
+        """Record that ``sender`` got a message from another peer, if it is the first message of its tree."""
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
             return
@@ -43,23 +46,23 @@ class SourceTrees:
         served.add(sender)
 
     def served(self, message: Gossip) -> set[EndpointId] | None:
-        """Return who gets this payload from others; None when nobody is known to."""
+        """Return the neighbors that get this payload from other peers; None when none are known."""
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Send everything to ``peer`` until the next trees grow."""
+        """Send everything to ``peer`` until the next trees are built."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
 
     def doubt(self, peer: EndpointId, now: float) -> None:
-        """Send everything to a neighbor whom others should have served and did not."""
+        """Send everything to a neighbor for a while, because other peers failed to serve it."""
         self.forget(peer)
         self._doubted[peer] = now + DOUBT_S
 
 
 class OwnTree:
-    """What our own messages in one topic follow."""
+    """The tree that our own messages in one topic follow."""
 
     __slots__ = ("_last_at", "_left", "_tree")
 
@@ -69,7 +72,7 @@ class OwnTree:
         self._last_at = -inf
 
     def next(self, message_id: MessageId, now: float) -> bytes:
-        """Return the tree of a new message, which may be the one that it grows from."""
+        """Return the tree id for a new message. The first message of a tree gives it its id."""
         if not self._left or now >= self._last_at + SILENCE_S:
             self._tree, self._left = bytes(message_id[:TREE_BYTES]), MESSAGES
         self._left -= 1

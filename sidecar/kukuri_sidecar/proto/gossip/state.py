@@ -1,4 +1,4 @@
-"""The gossip core of a node: all topics behind one ``handle``, ``deadline`` and ``on_deadline``."""
+"""Gossip core of one node: all topics behind ``handle``, ``deadline`` and ``on_deadline``."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 @dataclass(frozen=True, slots=True)
 class TopicView:
-    """What one topic looks like now. ``eager`` and ``lazy`` together are the neighbors."""
+    """Snapshot of one topic. ``eager`` and ``lazy`` together are the neighbors."""
 
     neighbors: tuple[EndpointId, ...]
     chosen: tuple[EndpointId, ...]
@@ -54,7 +54,7 @@ class TopicView:
 class GossipCore:
     """All topics of one node; implements ``proto.core.Core``.
 
-    Remote input never raises. Using the core against its rules raises LocalProtocolError.
+    Remote input never raises. Wrong use by the caller raises LocalProtocolError.
     """
 
     __slots__ = (
@@ -85,9 +85,9 @@ class GossipCore:
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
     ) -> None:
-        """``digest`` is BLAKE3-256: what makes a content's message id. Without ``accept`` all is accepted.
+        """``digest`` is BLAKE3-256, which makes message ids. Without ``accept`` every message is accepted.
 
-        ``takes_copies`` says which peers are like us in ``copies``; by default none.
+        ``takes_copies`` tells which peers accept copies (see ``copies``); by default none do.
         """
         self._me = me
         self._rng = rng
@@ -95,7 +95,7 @@ class GossipCore:
         self._accept = accept or _accept_all
         self._config = config = GossipConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
-        self._past = TopicCounters()  # of the topics that we left
+        self._past = TopicCounters()  # counters of topics that we left
         self._own_data: bytes | None = None
         self._policy = PeerPolicy({}, {})
         self._payloads = PayloadCache(
@@ -106,12 +106,12 @@ class GossipCore:
         self._missing_total = Total(config.broadcast.max_missing)
         self._evict_at = inf
         self._next = inf  # no topic is due before this
-        self.ignored = 0  # messages of topics that we are not in, or from blocked peers
+        self.ignored = 0  # messages for topics that are not joined, or from blocked peers
 
-    # --- the core ----------------------------------------------------------------------------------------
+    # --- core interface ----------------------------------------------------------------------------------
 
     def handle(self, event: GossipInput, now: float) -> list[GossipEffect]:
-        """Take one event; return what must be done, in order."""
+        """Handle one event; return the effects in order."""
         out: list[GossipEffect] = []
         if isinstance(event, Received):
             peer, topic_id, message = event
@@ -127,11 +127,11 @@ class GossipCore:
         return out
 
     def deadline(self) -> float:
-        """Return the next time ``on_deadline`` wants to run; may be early, never late."""
+        """Return the next time ``on_deadline`` must run; may be early, never late."""
         return self._next
 
     def on_deadline(self, now: float) -> list[GossipEffect]:
-        """Let time pass up to ``now``; return what must be done, in order."""
+        """Run everything that is due by ``now``; return the effects in order."""
         out: list[GossipEffect] = []
         if now >= self._evict_at:
             self._evict(now)
@@ -143,7 +143,7 @@ class GossipCore:
         self._next = min(self._next, self._evict_at)
         return out
 
-    # --- looking in --------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------
 
     def topics(self) -> tuple[TopicId, ...]:
         """Return the joined topics, oldest first."""
@@ -172,7 +172,7 @@ class GossipCore:
         )
 
     def totals(self) -> TopicCounters:
-        """Return what happened in all topics, those we left included."""
+        """Return the counters of all topics, including those that we left."""
         total = replace(self._past)
         for topic in self._topics.values():
             total += topic.counters
@@ -184,7 +184,7 @@ class GossipCore:
         return sum(len(tree.eager) for tree in trees), sum(len(tree.lazy) for tree in trees)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds, those of one topic for the fullest: name -> (used, limit)."""
+        """Return how full the bounds are, those of one topic for the fullest: name -> (used, limit)."""
         config = self._config.broadcast
         levels: dict[str, tuple[int, int]] = {}
         for topic in self._topics.values():
@@ -202,14 +202,14 @@ class GossipCore:
         }
 
     def needs(self, peer: EndpointId) -> bool:
-        """Say whether any topic wants the connection to ``peer`` kept."""
+        """Return whether any topic needs the connection to ``peer``."""
         return any(topic.membership.needs(peer) for topic in self._topics.values())
 
     def cached_bytes(self) -> int:
-        """Return about how much memory all cached payloads take."""
+        """Return roughly how much memory all cached payloads take."""
         return self._payloads.used_bytes
 
-    # --- inside ------------------------------------------------------------------------------------------
+    # --- internals ---------------------------------------------------------------------------------------
 
     def _handle_other(self, event: LocalInput, now: float, out: list[GossipEffect]) -> None:
         match event:
@@ -299,7 +299,7 @@ class GossipCore:
                 topic.probe.note_message(event.message_id, now)
 
     def _close_unneeded(self, out: list[GossipEffect]) -> None:
-        """Close connections that the last topic has just dropped (U5: upstream asks only one topic)."""
+        """Close connections that no topic needs any more; upstream asks only one topic."""
         dropped = dict.fromkeys(effect.peer for effect in out if isinstance(effect, DropPeer))
         out.extend(ClosePeer(peer) for peer in dropped if not self.needs(peer))
 
@@ -312,7 +312,7 @@ class GossipCore:
             self._next = min(self._next, self._evict_at)
 
     def _evict(self, now: float) -> None:
-        """Forget old payloads and ids; keep the number of ids within its bound."""
+        """Remove expired payloads and ids, and the oldest ids above ``max_seen``."""
         self._payloads.expire(now)
         dues = [self._payloads.due()]
         for topic in self._topics.values():
@@ -320,7 +320,7 @@ class GossipCore:
         excess = (
             sum(len(topic.tree.seen) for topic in self._topics.values()) - self._config.broadcast.max_seen
         )
-        while excess > 0:  # the topic that takes the most pays
+        while excess > 0:  # take from the topic with the most ids
             largest = max((topic.tree.seen for topic in self._topics.values()), key=len)
             largest.forget_oldest(excess)
             excess = sum(len(t.tree.seen) for t in self._topics.values()) - self._config.broadcast.max_seen

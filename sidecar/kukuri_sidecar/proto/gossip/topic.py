@@ -1,4 +1,4 @@
-"""One topic: membership and broadcast put together. Knows nothing of other topics."""
+"""One topic: membership, broadcast and partition probe put together."""
 
 from __future__ import annotations
 
@@ -24,11 +24,14 @@ from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IH
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 Accept = Callable[[TopicId, EndpointId, bytes, float], bool]
-"""``(topic_id, sender, content, now)``: may this be delivered and passed on? Asked once per message."""
+"""``(topic_id, sender, content, now)``: may this message be delivered and forwarded? Called once for each."""
 
 
 class Topic:
-    """Routes events to ``membership`` and ``tree``, and neighbor changes from the one to the other."""
+    """Gossip state of one topic.
+
+    Routes messages to ``membership`` and ``tree``, and neighbor changes between them.
+    """
 
     __slots__ = ("counters", "max_content_bytes", "membership", "probe", "tree")
 
@@ -80,14 +83,15 @@ class Topic:
 
     @property
     def due(self) -> float:
-        """The next time ``on_deadline`` wants to run; may be early, never late."""
+        """The next time ``on_deadline`` must run; may be early, never late."""
         return min(self.membership.due, self.tree.due, self.probe.due)
 
     def received(
         self, sender: EndpointId, message: GossipMessage, now: float, out: list[GossipEffect]
     ) -> bool:
-        """Take a message; say whether it was about membership, so that peers may have become unneeded."""
-        if isinstance(message, Gossip):  # the busiest first; a match would cost 0.3 µs more
+        """Handle a message; return whether it was about membership, so that connections may be unneeded."""
+        # The most frequent type first; a match statement would cost 0.3 µs more.
+        if isinstance(message, Gossip):
             self.tree.gossip(sender, message, now, out)
             if now >= self.probe.note_at and message.id in self.tree.seen:
                 self.probe.note_message(message.id, now)
@@ -112,14 +116,14 @@ class Topic:
         return False
 
     def connection_closed(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
-        """Take note that no connection to ``peer`` is left."""
+        """Handle the loss of the last connection to ``peer``."""
         start = len(out)
         self.membership.connection_closed(peer, now, out)
         self._settle(out, start, now)
         self.tree.forget_promises(peer)
 
     def apply_policy(self, blocked: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
-        """Act on a changed peer policy."""
+        """Apply a changed peer policy."""
         start = len(out)
         self.membership.apply_policy(now, out)
         self._settle(out, start, now)
@@ -127,18 +131,18 @@ class Topic:
             self.probe.forget(peer)
 
     def resize(self, config: MembershipConfig, now: float, out: list[GossipEffect]) -> None:
-        """Let the views be as large as ``config`` says from now on."""
+        """Apply the view sizes of ``config``."""
         start = len(out)
         self.membership.resize(config, now, out)
         self._settle(out, start, now)
 
     def quit(self, out: list[GossipEffect]) -> None:
-        """Leave; the object is of no use afterwards."""
+        """Leave the topic; the object cannot be used afterwards."""
         self.membership.quit(out)
         self.tree.close()
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Do what is due by ``now``."""
+        """Run everything that is due by ``now``."""
         if now >= self.membership.due:
             start = len(out)
             self.membership.on_deadline(now, out)
@@ -149,7 +153,7 @@ class Topic:
             self.probe.on_deadline(now, self.membership, out)
 
     def _settle(self, out: list[GossipEffect], start: int, now: float) -> None:
-        """Tell the tree which neighbors came and went, and the probe whom to remember."""
+        """Pass neighbor changes on to the tree and the probe."""
         for effect in out[start:]:
             if isinstance(effect, NeighborUp):
                 self.tree.neighbor_up(effect.peer, now)

@@ -1,5 +1,7 @@
-"""Who is on this network? Questions and answers by multicast, in the rhythm of Rust's swarm-discovery.
+"""Discovery of iroh nodes on the local network by multicast DNS, timed like the Rust crate swarm-discovery.
 
-Knows peers by the records they tell; knows no sockets, and nothing of topics but their opaque tags. Format:
-``wire.local_record``; iroh-wire.md 3.5.
+No sockets in here, and topics appear only as opaque tags. ``wire.local_record`` has the message format.
+
+Beside its addresses a sidecar publishes a tag for each topic, which only members can interpret. Its queries
+name the wanted endpoints and topics by the same kind of tag, and those answer at once.
 """

@@ -1,4 +1,4 @@
-"""Whom we heard of lately, and from where: bounded, so that a flood costs its sender's own places first."""
+"""Bounded cache of the nodes on the local network. A flooding sender evicts its own entries first."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from math import inf
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.local_record import LocalRecord
 
-MAX_PEERS = 64  # trust.md P4
-MAX_PER_SENDER = 8  # ours: profiles on one machine; its address is hard to forge for long
+MAX_PEERS = 64
+MAX_PER_SENDER = 8  # our limit, for profiles on one machine; a sender's address is hard to forge for long
 
 
 @dataclass(slots=True)
@@ -21,7 +21,7 @@ class _Entry:
 
 
 class Cache:
-    """Records by endpoint, the longest unheard first."""
+    """Records by endpoint, the least recently received first."""
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _Entry] = {}
@@ -37,12 +37,12 @@ class Cache:
         return {"local_peers": (len(self), MAX_PEERS)}
 
     def get(self, endpoint_id: EndpointId) -> LocalRecord | None:
-        """Return what the endpoint last said."""
+        """Return the latest record of the endpoint."""
         entry = self._entries.get(endpoint_id)
         return entry.record if entry else None
 
     def hear(self, record: LocalRecord, sender: str, now: float) -> bool:
-        """Take a record that came from the IP address ``sender``; say whether it is news."""
+        """Store a record that came from the IP address ``sender``; say whether it is new or changed."""
         old = self._entries.pop(record.endpoint_id, None)
         if old is None:
             self._make_room(sender)
@@ -50,18 +50,18 @@ class Cache:
         return old is None or old.record != record
 
     def forget(self, endpoint_id: EndpointId) -> bool:
-        """Drop an endpoint; say whether it was there."""
+        """Remove an endpoint; say whether it was there."""
         return self._entries.pop(endpoint_id, None) is not None
 
     def expire(self, life_s: float, now: float) -> list[EndpointId]:
-        """Drop and return those that were silent for ``life_s``."""
+        """Remove and return the endpoints that were silent for ``life_s``."""
         old = [peer for peer, entry in self._entries.items() if now >= entry.heard_at + life_s]
         for peer in old:
             del self._entries[peer]
         return old
 
     def oldest(self) -> float:
-        """Return when the longest unheard was heard; ``inf`` when there is nobody."""
+        """Return when the oldest record was received; ``inf`` if the cache is empty."""
         return next((entry.heard_at for entry in self._entries.values()), inf)
 
     def _make_room(self, sender: str) -> None:

@@ -1,8 +1,8 @@
-"""When to ask, when to answer, when to stay silent: swarm-discovery's rules, and a rest when nothing happens.
+"""The core of local discovery: decides when to query, when to answer and when to stay silent.
 
-Upstream asks every 0.7 s for ever. We begin like that, then pause twice as long each time, up to 40 s:
-whoever comes announces itself, so that nobody has to be asked for. Rust nodes around us keep their own
-rhythm, and get their answers. Source: swarm-discovery 0.6.6 src/sender.rs, updater.rs.
+The rules are those of swarm-discovery, except that it queries every 0.7 s for ever. We start like that, then
+double the interval each time, up to 40 s. That is enough because new nodes announce themselves. Rust nodes
+keep querying at their own rate and get answers. Source: swarm-discovery 0.6.6 src/sender.rs, updater.rs.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ from kukuri_sidecar.wire.local_record import (
     encode_record,
 )
 
-TAU_S = 0.7  # Discoverer::new_interactive: a newcomer is found after this time
-ENOUGH_ANSWERS = 2  # its cutoff, ceil(tau * phi): the others stay silent
-ANSWER_DELAY_S = 0.1  # RESPONSE_DELAY: so far answers are spread for each ENOUGH_ANSWERS nodes
-LEAST_DELAY_S = 0.001  # ours: two questions of one moment get one answer
-MAX_EXTRA_DELAYS = 10  # who answered last lets the others go first
-REPEAT_S = 0.25  # ours: a first question that nobody answers may be lost; iroh's answers take up to 0.1 s
-WANTED_S = 3.0  # ours: so long somebody is looked for by name
-REST_S = 40.0  # ours: the longest pause; three of them fit into the life of our record
-MESSAGES_PER_S = 32.0  # trust.md P4: read and answered, from all together; more is dropped unread
+TAU_S = 0.7  # swarm-discovery's ``Discoverer::new_interactive``: a new node is found in this time
+ENOUGH_ANSWERS = 2  # swarm-discovery's cutoff, ceil(tau * phi): after so many answers other nodes stay silent
+ANSWER_DELAY_S = 0.1  # swarm-discovery's RESPONSE_DELAY: answers of ENOUGH_ANSWERS nodes are spread over it
+LEAST_DELAY_S = 0.001  # ours: simultaneous questions get one answer
+MAX_EXTRA_DELAYS = 10  # a node that answered waits longer next time, by at most so many delays
+REPEAT_S = 0.25  # ours: an unanswered first question may be lost; iroh's answers take up to 0.1 s
+WANTED_S = 3.0  # ours: how long questions name an endpoint that is wanted
+REST_S = 40.0  # ours: the longest interval; three of them fit into the TTL of our record
+MESSAGES_PER_S = 32.0  # from all senders together; messages above this rate are dropped without parsing
 MESSAGES_BURST = 64.0
 
 
 @dataclass(frozen=True, slots=True)
 class Datagram:
-    """What arrived from the IP address ``sender``."""
+    """A datagram arrived from the IP address ``sender``."""
 
     data: bytes
     sender: str
@@ -51,26 +51,26 @@ class Datagram:
 
 @dataclass(frozen=True, slots=True)
 class Say:
-    """From now on this is our record; None: say goodbye and answer no more."""
+    """Announce this record and answer with it from now on. None: say goodbye and stop answering."""
 
     record: LocalRecord | None
 
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Somebody is missed, or we are somewhere else: ask soon, and often at first."""
+    """Query soon, and often at first: an endpoint is wanted, or we are on another network."""
 
-    wanted: EndpointId | None = None  # who answers in any case, if it is a sidecar
+    wanted: EndpointId | None = None  # a sidecar with this id always answers
 
 
 @dataclass(frozen=True, slots=True)
 class Introduce:
-    """A newcomer wants to know us: tell it without waiting to be asked."""
+    """Announce our record without waiting for a question, because a new node may need it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """To everybody on the network, in the address family of the question, or in both."""
+    """Multicast this, in the address family of the question; None means both families."""
 
     data: bytes
     is_ipv6: bool | None = None
@@ -78,14 +78,14 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """An endpoint is here, or says something new."""
+    """An endpoint is new, or its record changed."""
 
     record: LocalRecord
 
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """An endpoint left, or was not heard for long."""
+    """An endpoint left, or was silent for too long."""
 
     endpoint_id: EndpointId
 
@@ -95,39 +95,42 @@ LocalEffect: TypeAlias = Send | Found | Gone
 
 
 @dataclass(slots=True)
-class Counters:
-    """Plain facts; they only grow."""
+class LocalCounters:
+    """Counters that only grow."""
 
     questions: int = 0  # sent
     answers: int = 0  # sent
-    received: int = 0  # messages about iroh nodes, read
+    received: int = 0  # messages about iroh nodes within the rate limit
     undecodable: int = 0
-    dropped: int = 0  # above the rate
+    dropped: int = 0  # above the rate limit
 
 
 class LocalCore:
-    """The core; see ``proto.core.Core``. Asks from its first deadline on, which is due at once."""
+    """The core of local discovery; see ``proto.core.Core``.
+
+    Its first deadline is due at once and sends the first query.
+    """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
         self.cache = Cache()
-        self.counters = Counters()
+        self.counters = LocalCounters()
         self._own_id = own_id
         self._rng = rng
         self._rate = TokenBucket(MESSAGES_PER_S, MESSAGES_BURST)
         self._answer: bytes | None = None  # our record
         self._pause_s = TAU_S
         self._asked_at = self._told_at = -inf
-        self._ask_at = -inf  # if nobody else does
-        self._repeat_at = inf  # ... if nobody answers
-        self._answer_at = inf  # while a question is open
-        self._wanted: dict[EndpointId, float] = {}  # and until when
-        self._families: dict[bool | None, None] = {}  # in which it was asked
-        self._heard: dict[EndpointId, None] = {}  # who has answered since
+        self._ask_at = -inf  # when to query, unless another node does so first
+        self._repeat_at = inf  # when to repeat the query, unless it is answered
+        self._answer_at = inf  # when to answer the open question
+        self._wanted: dict[EndpointId, float] = {}  # wanted endpoints, and until when
+        self._families: dict[bool | None, None] = {}  # address families in which the open question arrived
+        self._heard: dict[EndpointId, None] = {}  # endpoints that have answered it
         self._extra_delay_s = 0.0
         self._must_answer = False
 
     def handle(self, event: LocalInput, now: float) -> list[LocalEffect]:
-        """Take one event; return what must be done, in order. No datagram raises."""
+        """Process one event; return the effects to carry out, in order. No datagram raises."""
         match event:
             case Datagram():
                 return self._receive(event, now)
@@ -150,11 +153,11 @@ class LocalCore:
         return []
 
     def deadline(self) -> float:
-        """Return the next time ``on_deadline`` wants to run."""
+        """Return the next time at which ``on_deadline`` must run."""
         return min(self._answer_at, self._ask_at, self._repeat_at, self._expires_at())
 
     def on_deadline(self, now: float) -> list[LocalEffect]:
-        """Let time pass up to ``now``; return what must be done, in order."""
+        """Process everything that is due at ``now``; return the effects to carry out, in order."""
         out: list[LocalEffect] = []
         if now >= self._answer_at:
             if self._answer is not None:
@@ -172,14 +175,14 @@ class LocalCore:
         if now >= self._ask_at:
             out.append(self._ask(now))
             self._ask_at = inf
-            if self._pause_s == TAU_S:  # the first since somebody is missed
+            if self._pause_s == TAU_S:  # the first query after a ``Look``
                 self._repeat_at = now + REPEAT_S
                 self._heard.clear()
             if now >= self._told_at + TAU_S:
                 self._open_question(None, now)
-            else:  # we have just told, and would only silence another one
+            else:  # we have just announced our record; another answer would only silence another node
                 self._close_question(now)
-        while now >= self._expires_at():  # among fewer, silence means more
+        while now >= self._expires_at():  # each removal makes the allowed silence shorter
             out += [Gone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
 
@@ -207,7 +210,7 @@ class LocalCore:
         out: list[LocalEffect] = []
         for record in message.records:
             if record.endpoint_id == self._own_id:
-                continue  # we hear ourselves, so that other profiles on this machine do
+                continue  # we receive our own messages too, because other profiles on this machine must
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)
             if self.cache.hear(record, sender, now):
@@ -225,7 +228,7 @@ class LocalCore:
             self.counters.answers += 1
             self._told_at = now
             if self._answer_at < inf:
-                self._close_question(now)  # that was the answer
+                self._close_question(now)  # this was the answer
             return [Send(self._answer)]
         return [Send(encode_goodbye(self._own_id))] if had_one else []
 
@@ -237,7 +240,10 @@ class LocalCore:
         return Send(encode_question(self._wanted, salt))
 
     def _open_question(self, is_ipv6: bool | None, now: float) -> None:
-        """Answer after a while, unless enough others do. Ours in this round are one question."""
+        """Schedule an answer, which is cancelled if enough other nodes answer first.
+
+        Further questions until then count as the same one.
+        """
         self._families[is_ipv6] = None
         if self._answer_at == inf:
             self._heard.clear()
@@ -245,14 +251,17 @@ class LocalCore:
             self._ask_at = inf
 
     def _patience_s(self) -> float:
-        """Return how long others may go first. Nobody waits where all of us are wanted (ours)."""
+        """Return how long to let other nodes answer first.
+
+        Unlike in swarm-discovery it is 0 when there are so few nodes that all of them have to answer.
+        """
         nodes = len(self.cache) + 1
         if nodes <= ENOUGH_ANSWERS:
             return 0.0
         return self._extra_delay_s + self._rng.random() * ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS
 
     def _close_question(self, now: float) -> None:
-        """Wait for the next question; ask ourselves when nobody does."""
+        """Schedule our own query, in case no other node asks first."""
         self._answer_at = inf
         self._families.clear()
         self._must_answer = False
@@ -261,7 +270,7 @@ class LocalCore:
         self._pause_s = min(REST_S, 2 * self._pause_s)
 
     def _life_s(self) -> float:
-        """Return how long somebody may be silent: three rounds in which it was its turn to answer."""
+        """Return how long an endpoint may be silent: three rounds in which it should have answered."""
         return max(TTL_S, 3 * REST_S * (len(self.cache) + 1) / ENOUGH_ANSWERS)
 
     def _expires_at(self) -> float:

@@ -1,15 +1,23 @@
-"""QUIC v1 between raw public keys, on aioquic's sans-IO core, with every buffer bounded.
+"""QUIC v1 with raw public keys, on aioquic's sans-IO core, with every buffer bounded.
 
-Knows datagrams and time; knows no sockets and no topics. RFC 9000, 9001, 9002 and 7250; what iroh adds:
-iroh-wire.md sections 0-2. Read in this order: ``limits``, ``endpoint``, ``connection``, ``bounded``, ``rpk``;
-then ``fast_receive`` and ``fast_send``, which do what aioquic does to the frequent packets, in fewer steps.
+Works on datagrams and time; knows no sockets and no gossip. Implements RFC 9000, 9001, 9002 and 7250,
+compatible with iroh's endpoints. Read in this order: ``limits``, ``endpoint``, ``connection``, ``bounded``,
+``rpk``; then ``fast_receive`` and ``fast_send``, which handle frequent packets in fewer steps than aioquic.
+
+It extends aioquic by subclassing: ``rpk`` authenticates both sides by raw public keys, ``bounded`` ties flow
+control to what the application has read (stock aioquic lets a peer allocate 1 GiB with eleven one-byte
+frames), ``congestion`` tolerates random loss, ``endpoint``, ``connection`` and ``admission`` keep one table
+of connections with limits on half-open ones, Retry, stateless resets, and dials that try several addresses at
+once. Closed connections are freed explicitly, because garbage collection is too slow during a flood.
+``fast_receive``, ``fast_send`` and ``fast_acks`` handle runs of the frequent packets at a fifth of the cost
+and pass everything else to aioquic before any state has changed; tests feed both the same packets.
 """
 
 from functools import cache
 
 import aioquic
 
-from kukuri_sidecar.stand_ins import stand_ins
+from kukuri_sidecar.left_out import left_out
 
 TESTED_AIOQUIC = "1.7.2"
 
@@ -21,31 +29,23 @@ if aioquic.__version__ != TESTED_AIOQUIC:
         "dependency in pyproject.toml."
     )
 
-_SSH_KEYS = """
-    MLDSA44Ed25519PrivateKey MLDSA44Ed25519PublicKey SSHCertificate SSHCertificateBuilder SSHCertificateType
-    SSHCertPrivateKeyTypes SSHCertPublicKeyTypes SSHPrivateKeyTypes SSHPublicKeyTypes
-    load_ssh_private_key load_ssh_public_identity load_ssh_public_key ssh_key_fingerprint
-"""
-
-# X.509: what aioquic.tls checks the path and the host name of certificates with. A raw public key has neither
-# (rpk.py). tests/test_stand_ins.py proves that nobody else gets hold of these.
-with stand_ins(
+# aioquic checks X.509 certificates with these modules, but a raw public key has no certificate (rpk.py). A
+# call would raise an error; it could never accept an unchecked certificate.
+with left_out(
     {
+        "OpenSSL": {"crypto": None},
         "certifi": {},
-        "cryptography.hazmat.primitives.serialization.ssh": dict.fromkeys(_SSH_KEYS.split()),
         "cryptography.x509": {"Certificate": object},  # for annotations
-        "OpenSSL": {},
-        "OpenSSL.crypto": {},
         "service_identity": {},
-        "ssl": {"CERT_NONE": 0, "CERT_REQUIRED": 2},  # all that is used of it
     }
 ):
     import aioquic.quic.connection
     import aioquic.tls
 
-# aioquic looks keys and packet spaces up by epoch, several times per packet, and an Enum hashes its name in
-# Python. Members equal only themselves, so their address does as well. Before anything is filed under them.
+# aioquic looks up keys and packet spaces by epoch, several times per packet, and an Enum hashes its name in
+# Python code. Members are equal only to themselves, so a hash of the address is correct and faster. It must
+# be set before any dict has epochs as keys.
 aioquic.tls.Epoch.__hash__ = object.__hash__  # type: ignore[method-assign]
 
-# Every connection has a table of frames with the epochs that allow each: 7 KiB that are the same for all.
+# Every connection builds a table of the epochs that allow each frame: 7 KiB that all can share.
 aioquic.quic.connection.EPOCHS = cache(aioquic.quic.connection.EPOCHS)

@@ -1,6 +1,7 @@
-"""What happens to a datagram of nobody we know: accept, Retry, refuse, reset or drop. Cheap checks first.
+"""Admission of datagrams without a known connection: accept, Retry, refuse, reset or drop.
 
-Costs measured (trust.md section 0.4): a Retry 18 us and no state, an Initial that opens a connection 1.7 ms.
+Cheap checks come first. Measured: a Retry takes 18 us and no state, an Initial that opens a connection 1.7
+ms.
 """
 
 from __future__ import annotations
@@ -35,12 +36,13 @@ MIN_INITIAL_BYTES = 1_200  # RFC 9000 section 14.1
 MIN_CLIENT_CID_BYTES = 8  # RFC 9000 section 7.2
 MIN_RESET_BYTES = 21  # RFC 9000 section 10.3
 MAX_RESET_BYTES = 42  # below 43, so that two endpoints cannot reset each other for ever (ibid.)
-STRANGERS_PER_S = 10_000  # D3: datagrams of nobody that we look at; known connections are never counted
-VERSION_NEGOTIATIONS_PER_S = 10  # D4
-RESETS_PER_S = 10  # trust.md section 5
-RESET_CHECKS_PER_S = 100  # ours: each compares with every connection at that address
-REFUSALS_PER_S = 40  # ours: as many as handshakes
-MAX_PREFIXES = 512  # ours: prefixes with a bucket of their own, least recently used first out
+# Datagrams of unknown connections that we process; known connections have no such limit.
+UNKNOWN_DATAGRAMS_PER_S = 10_000
+VERSION_NEGOTIATIONS_PER_S = 10  # low, as the source address may be forged
+RESETS_PER_S = 10  # low, as the source address may be forged
+RESET_CHECKS_PER_S = 100  # each check compares with every connection at that address
+REFUSALS_PER_S = 40  # as many as handshakes
+MAX_PREFIXES = 512  # IP prefixes with a rate limit; the least recently used is forgotten
 
 Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
@@ -50,13 +52,13 @@ Datagram = tuple[bytes, Address]
 class Admitted:
     """An Initial that may open a connection."""
 
-    original_cid: bytes  # what the client chose first; differs from destination_cid after a Retry
+    original_cid: bytes  # the client's first choice; differs from destination_cid after a Retry
     destination_cid: bytes
     is_retried: bool
 
 
 class Admission:
-    """The valve in front of the connection table. ``replies`` collects answers that need no state."""
+    """Decides about datagrams of unknown connections. ``replies`` collects answers that need no state."""
 
     def __init__(self, limits: QuicLimits, reset_key: bytes, rng: Rng, counters: QuicCounters) -> None:
         self.replies: list[Datagram] = []
@@ -65,7 +67,7 @@ class Admission:
         self._rng = rng
         self._counters = counters
         self._tokens = QuicRetryTokenHandler()
-        self._strangers = TokenBucket(STRANGERS_PER_S, STRANGERS_PER_S)
+        self._strangers = TokenBucket(UNKNOWN_DATAGRAMS_PER_S, UNKNOWN_DATAGRAMS_PER_S)
         self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
         self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
         self._prefixes: OrderedDict[str, TokenBucket] = OrderedDict()
@@ -75,26 +77,26 @@ class Admission:
         self._refusals = TokenBucket(REFUSALS_PER_S, REFUSALS_PER_S)
 
     def configure(self, limits: QuicLimits) -> None:
-        """Go by other limits from now on."""
+        """Apply other limits."""
         self._limits = limits
         self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
         self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
         self._prefixes.clear()
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         return {"quic.prefixes": (len(self._prefixes), MAX_PREFIXES)}
 
     def stranger(self, now: float) -> bool:
-        """Say whether there is budget to look at another datagram of nobody; ask once per datagram."""
+        """Take one datagram of an unknown connection from the budget; return False when it is used up."""
         return self._strangers.take(now)
 
     def may_check_reset(self, now: float) -> bool:
-        """Say whether there is budget to compare a stray datagram with the peers' reset tokens."""
+        """Take one comparison with reset tokens from its budget; return False when it is used up."""
         return self._reset_checks.take(now)
 
     def answer_stray(self, data: bytes, address: Address, now: float) -> None:
-        """Answer a short-header packet of a connection that we do not have with a stateless reset."""
+        """Answer a short-header packet of an unknown connection with a stateless reset."""
         self._counters.strays += 1
         size = min(len(data) - 1, MAX_RESET_BYTES)
         if size < MIN_RESET_BYTES or not self._resets.take(now):
@@ -114,9 +116,10 @@ class Admission:
         may_begin: bool,
         has_room: bool,
     ) -> Admitted | None:
-        """Judge a long-header datagram of nobody; answers that need no state are in ``replies``.
+        """Judge a long-header datagram of an unknown connection; stateless answers go to ``replies``.
 
-        ``half_open`` counts unfinished inbound handshakes; ``may_begin``: there is a place for another one.
+        ``half_open`` is the number of unfinished inbound handshakes; ``may_begin`` tells whether there is a
+        slot for another one, ``has_room`` whether there is one for another connection.
         """
         header = _parse(data)
         if header is None:
@@ -177,7 +180,10 @@ class Admission:
         return bucket
 
     def _decrypts(self, data: bytes, header: QuicHeader) -> bool:
-        """Open the packet with the keys that anybody can derive: 60 us; a useless state costs 700 us."""
+        """Return whether the Initial decrypts with the keys that its header implies.
+
+        This takes 60 us; creating a useless connection takes 700 us.
+        """
         keys = CryptoPair()
         keys.setup_initial(cid=header.destination_cid, is_client=False, version=QuicProtocolVersion.VERSION_1)
         start = _number_offset(data)
@@ -217,8 +223,8 @@ class Admission:
         builder.start_packet(QuicPacketType.INITIAL, keys)
         frame = builder.start_frame(QuicFrameType.TRANSPORT_CLOSE, capacity=4)
         frame.push_uint_var(QuicErrorCode.CONNECTION_REFUSED)
-        frame.push_uint_var(QuicFrameType.PADDING)  # no frame is to blame
-        frame.push_uint_var(0)  # no reason
+        frame.push_uint_var(QuicFrameType.PADDING)  # no particular frame caused it
+        frame.push_uint_var(0)  # empty reason
         datagrams, _ = builder.flush()
         return datagrams[0]
 
@@ -254,10 +260,13 @@ def _number_offset(data: bytes) -> int:
 
 
 def is_loopback(host: str) -> bool:
-    """Say whether the address is of this machine, where everybody is the same neighbour."""
+    """Return whether the address is loopback, which all programs of this machine share."""
     return host.startswith("127.") or host == "::1"
 
 
 def prefix_of(host: str) -> str:
-    """Return an IPv4 /24 or an IPv6 /48 in its usual spelling; a coarser cut of "a::b" only joins senders."""
+    """Return the IPv4 /24 or IPv6 /48 of an address.
+
+    A shortened IPv6 address may yield a wider prefix, which only makes more peers share a limit.
+    """
     return ":".join(host.split(":")[:3]) if ":" in host else host.rpartition(".")[0]

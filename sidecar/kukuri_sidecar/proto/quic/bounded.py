@@ -1,16 +1,16 @@
-"""A QuicConnection whose memory is bounded by what the application consumed. A security boundary.
+"""QuicConnection with bounded memory: flow control credit follows what the application has consumed.
 
-aioquic 1.7.2 doubles its windows with the highest offset *seen* and zero-fills the holes: eleven 1-byte
-frames cost 1 GiB (issue #589). Its TLS layer collects a message of up to 16 MiB before anybody is
-authenticated. What holds here instead:
+This is a security boundary. aioquic 1.7.2 doubles its windows with the highest offset *seen* and fills gaps
+with zeros: eleven 1-byte frames cost 1 GiB (aioquic issue #589). Its TLS layer collects messages of up to 16
+MiB before the peer is authenticated. The limits here:
 
     connection credit  = bytes consumed + connection window
     stream credit      = bytes consumed of that stream + stream window
-    reassembly buffers <= connection window together, because flow control counts holes like data
-    ranges             <= 256 per stream (insertion is linear, so holes would cost quadratic CPU)
+    reassembly buffers <= connection window together, because flow control counts gaps like data
+    ranges             <= 256 per stream (insertion is linear, so gaps would cost quadratic CPU time)
     CRYPTO             <= 64 KiB and 64 ranges per epoch, ever
 
-Credit leaves in steps of half a window: one small frame per 128 KiB of a stream.
+Credit is announced in steps of half a window: one small frame per 128 KiB of a stream.
 """
 
 from __future__ import annotations
@@ -43,16 +43,16 @@ if TYPE_CHECKING:
     from aioquic.quic.events import ConnectionTerminated
     from aioquic.quic.packet_builder import QuicPacketBuilder
 
-MAX_RANGES = 256  # 256 KiB are 218 full packets; every second one lost makes 109 ranges
-MAX_CRYPTO_BYTES = 64 << 10  # a hello is 300 bytes, a post-quantum one 2 KiB, iroh's two tickets 500
+MAX_RANGES = 256  # 256 KiB are 218 full packets; if every second one is lost, that makes 109 ranges
+MAX_CRYPTO_BYTES = 64 << 10  # a hello has 300 bytes, a post-quantum one 2 KiB, iroh's two tickets 500
 MAX_CRYPTO_RANGES = 64
 TOKEN_BYTES = 16  # RFC 9000 section 10.3
-STREAM_END = 0x01  # RFC 9000 section 19.8: the bit of a STREAM frame's type
-MAX_SIZES = 64  # ours: ended streams whose length `acked` still knows
+STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
+MAX_SIZES = 64  # ended streams whose length ``acked`` still knows
 
 
-# What every connection has in place of its own when the handshake is over. Nobody writes into them: a packet
-# that needs discarded keys is dropped before it is looked at.
+# These replace a connection's own objects after the handshake. All connections share them and never write to
+# them: a packet that needs discarded keys is dropped before anything else is done with it.
 _NO_KEYS = CryptoPair()
 _NO_PACKETS = QuicPacketSpace()
 _NO_PACKETS.discarded = True
@@ -60,20 +60,20 @@ _NO_MESSAGES = QuicStream()
 
 
 class _Reading:
-    """Credit of one stream that the peer sends on."""
+    """Flow control state of one stream that the peer sends on."""
 
     __slots__ = ("consumed", "is_dropped", "unread")
 
     def __init__(self) -> None:
         self.consumed = 0
         self.unread = 0  # delivered, not yet consumed
-        self.is_dropped = False  # we sent STOP_SENDING: what still comes counts as consumed
+        self.is_dropped = False  # we sent STOP_SENDING: data that still arrives counts as consumed
 
 
 class BoundedConnection(QuicConnection):
-    """One connection between raw keys. Its owner drains events and reports them: ``delivered``, ``ended``."""
+    """One connection with raw keys. Its owner takes the events and reports them: ``delivered``, ``ended``."""
 
-    tls: RawKeyContext  # from `_initialize` on
+    tls: RawKeyContext  # set by ``_initialize``
 
     def __init__(
         self, *, limits: QuicLimits, expected_peer: EndpointId | None, reset_key: bytes, **arguments: Any
@@ -81,13 +81,14 @@ class BoundedConnection(QuicConnection):
         # Any: QuicConnection's own keyword arguments, unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        self.answer_delay_s = 0.0  # how long the oldest packet waited for the peer's last acknowledgement
+        # How long the peer delayed its last acknowledgement, for the oldest packet in it.
+        self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
         self._reset_key = reset_key
         self._consumed = 0
         self._readings: dict[int, _Reading] = {}
-        self._ended: dict[int, int] = {}  # finished streams: bytes that the user still holds
+        self._ended: dict[int, int] = {}  # finished streams -> bytes that the owner has not consumed
         self._sizes: dict[int, int] = {}
         self._freed: set[int] = set()  # streams whose sending side was reset, by us or by STOP_SENDING
         self._ack_delay = limits.ack_delay_s
@@ -95,7 +96,8 @@ class BoundedConnection(QuicConnection):
             (self._local_max_streams_uni, limits.streams_uni),
             (self._local_max_streams_bidi, limits.streams_bidi),
         ):
-            limit.value = limit.sent = value  # transport parameters: set before the handshake
+            # These become transport parameters: set them before the handshake.
+            limit.value = limit.sent = value
         if not self._is_client:
             first = self._host_cids[0]
             first.stateless_reset_token = self._reset_token(first.cid)
@@ -104,7 +106,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def proven_peer(self) -> EndpointId | None:
-        """The peer's id, once its key signed this handshake."""
+        """The peer's id, once its key has signed this handshake."""
         return self.tls.proven_peer if self.has_tls else None
 
     @property
@@ -114,18 +116,21 @@ class BoundedConnection(QuicConnection):
 
     @property
     def has_tls(self) -> bool:
-        """Say whether the handshake has begun (a server starts it with the first datagram)."""
+        """Return whether the handshake has begun; that of a server begins with the first datagram."""
         return hasattr(self, "tls")
 
     @property
     def is_confirmed(self) -> bool:
-        """Client: HANDSHAKE_DONE came, so the server accepted our key. Server: the client proved its key."""
+        """Client: HANDSHAKE_DONE arrived, so the server accepted our key.
+
+        Server: the client proved its key.
+        """
         return bool(self._handshake_confirmed)
 
     def end_handshake(self) -> None:
         """Free what only the handshake needed, more than half the memory of an idle connection.
 
-        Call it when the handshake is confirmed: its keys are discarded, and TLS writes no more.
+        Call it when the handshake is confirmed: its keys are discarded, and TLS sends no more.
         """
         self._crypto_buffers.clear()
         self._cryptos_initial = dict.fromkeys(self._cryptos_initial, _NO_KEYS)
@@ -140,30 +145,30 @@ class BoundedConnection(QuicConnection):
 
     @property
     def is_answered(self) -> bool:
-        """Say whether any packet of the peer was processed."""
+        """Return whether any packet of the peer was processed."""
         return self._remote_initial_source_connection_id is not None
 
     @property
     def is_handshake_complete(self) -> bool:
-        """Say whether TLS is done on our side."""
+        """Return whether TLS is done on our side."""
         return bool(self._handshake_complete)
 
     @property
     def alpn(self) -> str:
-        """The negotiated protocol; empty before the hello."""
+        """The negotiated protocol; empty before the peer's hello."""
         return (self.tls.alpn_negotiated or "") if self.has_tls else ""
 
     def release(self) -> None:
-        """Cut the library's circles, so that 44 KiB are free at once and not when garbage is collected.
+        """Break aioquic's reference cycles, so that 44 KiB are freed at once, not by the garbage collector.
 
-        Call it when the last datagram is handed out. What happened can still be read.
+        Call it after the last datagram was handed out. The reason of the end can still be read.
         """
         library: Any = self  # Any: its callbacks, which are its own methods
         for pair in (*self._cryptos.values(), *self._cryptos_initial.values()):
             for keys in (pair.recv, pair.send):
                 keys._setup_cb = keys._teardown_cb = NoCallback
         for space in self._spaces.values():
-            space.sent_packets.clear()  # each knows whom its acknowledgement would concern
+            space.sent_packets.clear()  # their callbacks refer to this connection
         library._QuicConnection__frame_handlers = {}
         library._loss._send_probe = library.tls.alpn_cb = library.tls.update_traffic_key_cb = None
 
@@ -172,35 +177,35 @@ class BoundedConnection(QuicConnection):
         ids = [self._peer_cid, *self._peer_cid_available]
         return [cid.stateless_reset_token for cid in ids if cid.stateless_reset_token]
 
-    # --- How it ended --------------------------------------------------------------------------------------
+    # --- the end of the connection -------------------------------------------------------------------------
 
     @property
     def close_event(self) -> ConnectionTerminated | None:
-        """Why the connection ends, at once: aioquic's own event comes only after draining, 0.6 s later."""
+        """Why the connection ends, at once; aioquic's own event comes only after draining, 0.6 s later."""
         return self._close_event
 
     @property
     def is_close_pending(self) -> bool:
-        """Say whether the close frame still waits for ``datagrams_to_send``."""
+        """Return whether the close frame still waits for ``datagrams_to_send``."""
         return bool(self._close_pending)
 
     @property
     def is_closed_by_peer(self) -> bool:
-        """Say whether the peer's close frame ended it."""
+        """Return whether the peer's close frame ended the connection."""
         return self._state is QuicConnectionState.DRAINING
 
     @property
     def is_timed_out(self) -> bool:
-        """Say whether it ended without a close frame: silence, or no usable path."""
+        """Return whether it ended without a close frame: idle timeout, or no usable path."""
         return self._state is QuicConnectionState.TERMINATED
 
     @property
     def may_say_more(self) -> bool:
-        """Say whether what was sent keeps the anti-amplification limit; aioquic's close ignores it."""
+        """Return whether the bytes sent respect the anti-amplification limit; aioquic's close ignores it."""
         path = self._network_paths[0]
         return path.is_validated or path.bytes_sent <= 3 * path.bytes_received
 
-    # --- Numbers for the owner -----------------------------------------------------------------------------
+    # --- state for the owner -------------------------------------------------------------------------------
 
     @property
     def rtt_s(self) -> float | None:
@@ -214,17 +219,20 @@ class BoundedConnection(QuicConnection):
 
     @property
     def last_received(self) -> float:
-        """When the newest 1-RTT packet of the peer came; -inf before the first."""
+        """When the newest 1-RTT packet of the peer arrived; -inf before the first."""
         at = self._spaces[Epoch.ONE_RTT].largest_received_time
         return -inf if at is None else at
 
     @property
     def takes_notes(self) -> bool:
-        """Say whether the peer reads DATAGRAM frames at all (RFC 9221 section 3)."""
+        """Return whether the peer accepts DATAGRAM frames (RFC 9221 section 3)."""
         return bool(self._remote_max_datagram_frame_size)
 
     def path_changed(self) -> None:
-        """Nothing is known of the path to the peer any more; the round-trip time adapts by itself."""
+        """Handle a change of the path to the peer.
+
+        Nothing to do here: the round-trip time adapts by itself.
+        """
 
     @property
     def newest_packet(self) -> int:
@@ -233,29 +241,29 @@ class BoundedConnection(QuicConnection):
 
     @property
     def pure_acks(self) -> int:
-        """Packets on record that the peer need not acknowledge; they go when a later one is."""
+        """Number of packets on record that need no acknowledgement; removed when a later packet gets one."""
         space = self._spaces[Epoch.ONE_RTT]
         return len(space.sent_packets) - space.ack_eliciting_in_flight
 
     @property
     def is_waiting_for_ack(self) -> bool:
-        """Say whether a packet is under way that the peer must acknowledge."""
+        """Return whether a packet is in flight that the peer must acknowledge."""
         return bool(self._spaces[Epoch.ONE_RTT].ack_eliciting_in_flight)
 
     @property
     def has_events(self) -> bool:
-        """Say whether ``next_event`` has something."""
+        """Return whether ``next_event`` has an event."""
         return bool(self._events)
 
-    # --- Receiving -----------------------------------------------------------------------------------------
+    # --- receiving -----------------------------------------------------------------------------------------
 
     def receive_run(self, run: Sequence[bytes], addr: Any, now: float) -> None:
-        """Take datagrams that came one after the other from one address."""
+        """Handle successive datagrams from one address."""
         for data in run:
             self.receive_datagram(data, addr, now)
 
     def delivered(self, stream_id: int, size: int, *, is_end: bool) -> bool:
-        """Account for data taken out of the event queue; False when we stopped the stream: drop it."""
+        """Account for data taken out of the event queue; return False to drop it if we stopped the stream."""
         reading = self._readings.get(stream_id)
         if reading is None:
             if is_end:
@@ -273,9 +281,9 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def ended(self, stream_id: int) -> bool:
-        """Account for a stream that the peer reset; False when we had stopped it and nobody wants to know.
+        """Account for a stream that the peer reset; return False if we had stopped it: no event is needed.
 
-        All its credit returns, for bytes that never came too; the user must not consume it any more.
+        All its credit is returned, also for bytes that never arrived; the owner must not consume it any more.
         """
         reading = self._readings.pop(stream_id, None) or _Reading()
         stream = self._streams.get(stream_id)
@@ -287,13 +295,13 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def acknowledge_late(self) -> None:
-        """Let acknowledgements of lone packets wait for company, and expect the same of the peer."""
+        """Delay ACKs of single packets so that they can travel with data, and expect the same of the peer."""
         self._ack_delay = self._loss.max_ack_delay = self._limits.late_ack_s
 
     def consume(self, stream_id: int, count: int) -> None:
         """Give back the credit of ``count`` bytes of the stream; more than is unread is ignored."""
         reading = self._readings.get(stream_id)
-        if reading is None:  # ended: only the connection's credit is left to give
+        if reading is None:  # ended: only the connection's credit is left to return
             left = self._ended.pop(stream_id, 0) - count
             if left > 0:
                 self._ended[stream_id] = left
@@ -309,7 +317,7 @@ class BoundedConnection(QuicConnection):
             stream.max_stream_data_local = reading.consumed + window
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
-        """Ask the peer to stop (STOP_SENDING); what is unread or still comes is dropped and credited."""
+        """Ask the peer to stop (STOP_SENDING); unread and later data is dropped, and its credit returned."""
         stream = self._streams.get(stream_id)
         if stream is None or stream.receiver.is_finished or not self._stream_can_receive(stream_id):
             return
@@ -336,10 +344,10 @@ class BoundedConnection(QuicConnection):
         if len(self._ended) > self._limits.max_unread_streams:
             self.close(QuicErrorCode.INTERNAL_ERROR, frame_type=0, reason_phrase="too many unread streams")
 
-    # --- Sending -------------------------------------------------------------------------------------------
+    # --- sending -------------------------------------------------------------------------------------------
 
     def open_uni(self) -> int:
-        """Open a stream to the peer and return its id; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream and return its id; LimitReached when the peer allows no more."""
         stream_id = self.get_next_available_stream_id(is_unidirectional=True)
         if stream_id // 4 >= self._remote_max_streams_uni:
             raise LimitReached(
@@ -349,9 +357,10 @@ class BoundedConnection(QuicConnection):
         return stream_id
 
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> bool:
-        """Queue data; False when the sending side is over (reset, stopped or acknowledged to its end).
+        """Queue data; return False when the sending side has ended (reset, stopped or fully acknowledged).
 
-        LimitReached above the backlog bound; LocalProtocolError after an end or on a stream that is not ours.
+        Raises LimitReached above the backlog limit, LocalProtocolError after an end or on a stream that is
+        not ours.
         """
         if self._stream_can_send(stream_id) and self._stream_is_discarded(stream_id):
             return False
@@ -379,15 +388,15 @@ class BoundedConnection(QuicConnection):
         return 0 if stream is None else _backlog(stream)
 
     def acked(self, stream_id: int) -> int:
-        """Return the bytes acknowledged from the stream's start without a gap.
+        """Return how many bytes from the stream's start are acknowledged without a gap.
 
-        Of ended and forgotten streams the last 64 are still known; others answer 0.
+        Of the ended streams the last 64 are still known; for others the result is 0.
         """
         stream = self._streams.get(stream_id)
         return self._sizes.get(stream_id, 0) if stream is None else stream.sender._buffer_start
 
     def abandon(self, stream_id: int, code: int) -> None:
-        """End our sending side abruptly (RESET_STREAM) and free its buffer; harmless when it is over."""
+        """Reset our sending side (RESET_STREAM) and free its buffer; harmless when it has ended."""
         stream = self._streams.get(stream_id)
         if stream is None or not self._stream_can_send(stream_id):
             return
@@ -396,7 +405,7 @@ class BoundedConnection(QuicConnection):
             self._free_sender(stream_id)
 
     def stopped(self, stream_id: int) -> bool:
-        """Account for STOP_SENDING, after which aioquic reset the sender; True the first time."""
+        """Account for STOP_SENDING, after which aioquic has reset the sender; return True the first time."""
         return self._free_sender(stream_id)
 
     def _free_sender(self, stream_id: int) -> bool:
@@ -404,10 +413,10 @@ class BoundedConnection(QuicConnection):
         if stream is None or stream_id in self._freed:
             return False
         self._freed.add(stream_id)
-        if len(self._freed) > 2 * len(self._streams):  # forget those that aioquic has discarded
+        if len(self._freed) > 2 * len(self._streams):  # forget streams that aioquic has discarded
             self._freed &= self._streams.keys()
         self._remember_size(stream_id, stream.sender._buffer_start)
-        stream.sender._buffer.clear()  # a reset sender needs its offsets only
+        stream.sender._buffer.clear()  # a reset sender needs only its offsets
         return True
 
     def _remember_size(self, stream_id: int, size: int) -> None:
@@ -415,42 +424,47 @@ class BoundedConnection(QuicConnection):
         if len(self._sizes) > MAX_SIZES:
             del self._sizes[next(iter(self._sizes))]
 
-    # --- Overrides of aioquic 1.7.2, each with the line of the original ------------------------------------
+    # --- overrides of aioquic 1.7.2, each with the line of the original ------------------------------------
 
-    # connection.py:1798. Also sets the reset token that goes into the transport parameters.
+    # connection.py:1798: sets up TLS for X.509 certificates.
     def _initialize(self, peer_cid: bytes) -> None:
         super()._initialize(peer_cid)
         RawKeyContext.upgrade(self.tls, self._expected_peer)
-        window: Any = PacketWindow()  # Any: as good as aioquic's own
+        window: Any = PacketWindow()  # Any: has the interface of aioquic's own
         self._spaces[Epoch.ONE_RTT].received_packets = window
 
-    # connection.py:1319: the first moment when the peer's extensions are known, before any signature is made.
+    # connection.py:1319: called when the peer's extensions are first known, before anything is signed.
     def _alpn_handler(self, alpn_protocol: str) -> None:
         self.tls.require_raw_keys()
         super()._alpn_handler(alpn_protocol)
 
-    # connection.py:1900: believes acknowledgements of what was never sent, and then resends everything.
+    # connection.py:1900: accepts acknowledgements of packets that were never sent, and then resends
+    # everything.
     def _handle_ack_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         self.acks_arrived = True
         start = buf.tell()
         largest = buf.pull_uint_var()
-        if largest >= self._packet_number:  # RFC 9000 section 13.1; one numbering for all spaces here
+        # RFC 9000 section 13.1; all packet spaces share one numbering here.
+        if largest >= self._packet_number:
             raise _broken(frame_type, "acknowledged what was never sent", QuicErrorCode.PROTOCOL_VIOLATION)
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
-        sent: Any = self._spaces[context.epoch].sent_packets  # Any: the times are optional, and all set
-        if largest in sent:  # the delay is that of the largest; the oldest came before it, as it was sent
+        sent: Any = self._spaces[context.epoch].sent_packets  # Any: the times are optional, but always set
+        # The peer's delay counts from the largest packet. The oldest one was sent earlier, and so waited
+        # longer.
+        if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)
         buf.seek(start)
         super()._handle_ack_frame(context, frame_type, buf)
 
-    # connection.py:2469: the answer waits for company there. A heartbeat's gets none, and wakes us once more.
+    # connection.py:2469: delays the acknowledgement, to combine it with others. That of a keep-alive finds
+    # none, and the delay would only wake us once more.
     def _handle_ping_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         super()._handle_ping_frame(context, frame_type, buf)
         if context.epoch is Epoch.ONE_RTT:
             self._spaces[Epoch.ONE_RTT].ack_at = context.time
 
-    # connection.py:1982: lets 512 KiB wait for a hole, and TLS messages grow to 16 MiB, for anybody.
+    # connection.py:1982: buffers 512 KiB behind a gap, and TLS messages of up to 16 MiB, for any peer.
     def _handle_crypto_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         offset, length = buf.pull_uint_var(), buf.pull_uint_var()
@@ -461,19 +475,20 @@ class BoundedConnection(QuicConnection):
         if len(self._crypto_streams[context.epoch].receiver._ranges) > MAX_CRYPTO_RANGES:
             raise _broken(frame_type, "too many gaps in the handshake", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
 
-    # connection.py:2611
+    # connection.py:2611: accepts any number of gaps.
     def _handle_stream_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         stream_id = buf.pull_uint_var()
         buf.seek(start)
         super()._handle_stream_frame(context, frame_type, buf)
-        if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:  # somebody may wait for it to leave
+        # The peer may wait for this acknowledgement before it closes.
+        if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:
             self._spaces[Epoch.ONE_RTT].ack_at = context.time
         stream = self._streams.get(stream_id)
         if stream is not None and len(stream.receiver._ranges) > MAX_RANGES:
             raise _broken(frame_type, "too many gaps", QuicErrorCode.INTERNAL_ERROR)
 
-    # connection.py:3114: random tokens there; ours can be computed again by a process that lost its state.
+    # connection.py:3114: uses random tokens. Ours can be computed again by a process that has lost its state.
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
         for cid in self._host_cids:
@@ -489,7 +504,7 @@ class BoundedConnection(QuicConnection):
         finally:
             limit.used = used
 
-    # connection.py:4229: the same per stream. Called for every stream of every packet, so it returns early.
+    # connection.py:4229: the same per stream. Called for every stream and packet, so it returns early.
     def _write_stream_limits(
         self, builder: QuicPacketBuilder, space: QuicPacketSpace, stream: QuicStream
     ) -> None:

@@ -1,12 +1,13 @@
-"""A loss-tolerant congestion controller: models the path instead of halving on every random loss.
+"""Loss-tolerant congestion control: models the path instead of halving the window on every random loss.
 
     window = gain / (1 - chance loss) * (largest delivery rate of the last 10 rounds) * (smallest RTT)
 
-A round is one smallest RTT. *Chance loss* is the least loss of the last rounds: noise is in every round, but
-a queue that we overfill empties in the drain round of each cycle. What one wake-up acknowledges beyond our
-ACK delay is added: on a path shorter than timers are exact, whole windows are acknowledged at once. With 1 %
-loss at 50 ms and 1,000 messages/s the 99th percentile falls from 8.7 s (Reno) to 0.1 s. It changes only what
-we send. Against Cubic it takes half of a bottleneck with a 100 ms queue and most of one with 20 ms
+A round lasts one smallest RTT. *Chance loss* is the path's random loss, estimated as the lowest loss of the
+last rounds: random loss occurs in every round, while a queue that we overfill empties in the drain round of
+each cycle. Bytes that one wake-up acknowledges beyond our ACK delay are added: on a path shorter than the
+resolution of timers, whole windows are acknowledged at once. With 1 % loss at 50 ms and 1,000 messages/s the
+99th percentile of delivery times falls from 8.7 s (Reno) to 0.1 s. Only our sending is affected. Against
+Cubic it takes half of a bottleneck with a 100 ms queue and most of one with 20 ms
 (tests/proto/quic/test_congestion.py). Not tested: policers, very large bandwidth-delay products.
 """
 
@@ -24,9 +25,9 @@ if TYPE_CHECKING:
 NAME = "bwmodel"
 
 STARTUP_GAIN = 2.9  # as BBR's 2/ln 2: doubles the rate per round
-STARTUP_GROWTH = 1.25  # a round that grew less is a plateau; three end the start-up (BBR draft 4.3.1)
+STARTUP_GROWTH = 1.25  # a round with less growth is a plateau; three end the start-up (BBR draft 4.3.1)
 STARTUP_PLATEAU_ROUNDS = 3
-STARTUP_EXIT_LOSS = 0.40  # our guess: nobody loses that much by chance
+STARTUP_EXIT_LOSS = 0.40  # an estimate: random loss is never this high
 GAIN_CYCLE = (
     1.5,
     0.8,
@@ -36,30 +37,30 @@ GAIN_CYCLE = (
     1.1,
     1.1,
     1.1,
-)  # probe, drain, cruise; measured against 1.25 and 1.5 to cruise
-CHANCE_LOSS_TOLERANCE = 0.02  # a round that loses this much more than chance is our own doing
+)  # probe, drain, cruise; 1.1 did better than 1.25 and 1.5 for cruising
+CHANCE_LOSS_TOLERANCE = 0.02  # a round that loses this much more than the chance loss has congested the path
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
-ROUNDS = 10  # the memory of both maxima and minima
-# A round that loses so much more than chance, beyond what few packets do by themselves, overran a short
-# queue. Judged by the share alone, small flows on a path that loses 5 % were suspected, and messages took
-# seconds. The cut is BBRv2's; it is undone within some thirty rounds.
+ROUNDS = 10  # how many rounds the maxima and minima cover
+# A round that loses this much more than the chance loss, and more than few packets lose by coincidence, has
+# overrun a short queue. When only the loss rate was considered, small flows on a path with 5 % loss were
+# slowed down, and messages took seconds. The cut is BBRv2's; it is undone within some thirty rounds.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
-FLOOR_PACKETS = 16  # a burst of losses never silences a low-rate sender
+FLOOR_PACKETS = 16  # a burst of losses must never silence a low-rate sender
 HEADROOM_PACKETS = 4
 PERSISTENT_CONGESTION_PACKETS = 4
 MIN_RTT_LIFETIME_S = 10.0
 DEFAULT_RTT_S = 0.1
 RTT_FLOOR_S = 0.001  # aioquic's own granularity
 ACK_DELAY_S = (
-    0.005  # ours (limits.py), and above what iroh waits: what is in flight waits that much longer for its ACK
+    0.005  # our own ACK delay (limits.py), longer than iroh's: packets stay in flight this much longer
 )
-APP_LIMITED_FILL = 1.25  # less than 80 % of the window in flight: the application is the limit
+APP_LIMITED_FILL = 1.25  # less than 80 % of the window in flight: the application limits the rate
 
 
 class BandwidthModel(QuicCongestionControl):
-    """The controller of one connection; aioquic calls it."""
+    """Congestion controller of one connection, called by aioquic."""
 
     def __init__(self, *, max_datagram_size: int) -> None:
         super().__init__(max_datagram_size=max_datagram_size)
@@ -71,14 +72,12 @@ class BandwidthModel(QuicCongestionControl):
         self._lost = 0
         self._app_limited = False
         self._bandwidths: list[float] = []  # bytes/s of the last rounds
-        self._bursts: list[
-            int
-        ] = []  # bytes that one wake-up acknowledged, the most of each of the last rounds
+        self._bursts: list[int] = []  # most bytes that one wake-up acknowledged, in each of the last rounds
         self._burst = self._most_at_once = 0
         self._acked_at = -inf
-        self._losses: list[float] = []  # lost share of the last rounds that say something
+        self._losses: list[float] = []  # loss rates of the last rounds with enough packets
         self._cycle = 0
-        self._ceiling = inf  # bytes in flight that the path was seen to refuse, and what it may take by now
+        self._ceiling = inf  # limit of the window after an overrun; grows again with every round
         self._is_startup = True
         self._plateau_rounds = 0
         self._plateau_bandwidth = 0.0
@@ -88,7 +87,7 @@ class BandwidthModel(QuicCongestionControl):
         self.bytes_in_flight += packet.sent_bytes
 
     def on_packets_expired(self, *, packets: Iterable[QuicSentPacket]) -> None:
-        """Forget packets that will never be acknowledged, without drawing conclusions."""
+        """Remove packets that will never be acknowledged from the bytes in flight, but count no loss."""
         for packet in packets:
             self.bytes_in_flight -= packet.sent_bytes
 
@@ -103,18 +102,19 @@ class BandwidthModel(QuicCongestionControl):
         self.congestion_window = PERSISTENT_CONGESTION_PACKETS * self._packet
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
-        """Keep the smallest RTT, for ten seconds at most."""
+        """Update the smallest RTT, which is valid for ten seconds."""
         if self._min_rtt is None or rtt < self._min_rtt or now >= self._min_rtt_at + MIN_RTT_LIFETIME_S:
             self._min_rtt = max(rtt, RTT_FLOOR_S)
             self._min_rtt_at = now
 
     def on_packet_acked(self, *, now: float, packet: QuicSentPacket) -> None:
-        """Count the delivery; at the end of a round set the window."""
+        """Count the delivery; at the end of a round update the window."""
         self.on_bytes_acked(packet.sent_bytes, now)
 
     def on_bytes_acked(self, size: int, now: float) -> None:
-        """Count the delivery of several packets that one acknowledgement named."""
-        if now != self._acked_at:  # the first of this wake-up: later ones find the window half empty
+        """Count the delivery of several packets that one acknowledgement covers."""
+        # Only for the first ACK of a wake-up; later ones find the window half empty.
+        if now != self._acked_at:
             self._acked_at, self._burst = now, 0
             if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:
                 self._app_limited = True
@@ -123,14 +123,14 @@ class BandwidthModel(QuicCongestionControl):
         self._burst += size
         if self._burst > self._most_at_once:
             self._most_at_once = self._burst
-        if self._round_start == -inf:  # the first acknowledgement says nothing about a rate
+        if self._round_start == -inf:  # the first acknowledgement yields no rate
             self._round_start, self._acked = now, 0
         elif now >= self._round_start + self.rtt_s:
             self._end_round(now)
 
     @property
     def rtt_s(self) -> float:
-        """The round trip that the window is made for: without queues, and with the peer's patience."""
+        """The round trip that the window is computed for: without queues, but with the peer's ACK delay."""
         return (self._min_rtt or DEFAULT_RTT_S) + ACK_DELAY_S
 
     def _end_round(self, now: float) -> None:
@@ -141,7 +141,8 @@ class BandwidthModel(QuicCongestionControl):
             self._losses = [*self._losses, loss][-ROUNDS:]
         best = max(self._bandwidths)
         chance_loss = min(self._losses, default=0.0)
-        # An idle path proves nothing about its rate; but losing more than by chance proves that it is full.
+        # A round limited by the application does not show the path's rate. But if it lost more than the
+        # chance loss, the path is full.
         is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:
@@ -173,5 +174,5 @@ class BandwidthModel(QuicCongestionControl):
 
 
 def register() -> None:
-    """Make the controller known to aioquic under ``NAME``; doing it twice is harmless."""
+    """Register the controller with aioquic as ``NAME``; repeated calls are harmless."""
     register_congestion_control(NAME, BandwidthModel)

@@ -1,10 +1,10 @@
-"""One connection of the endpoint: its phases, its timers and its bookkeeping around aioquic.
+"""One connection of the endpoint: its phases, timers and bookkeeping around aioquic.
 
     HANDSHAKING --> LIVE --> CLOSED
-         '--------------------^        (inbound: refused or late; dial: every candidate failed)
+         '--------------------^        (inbound: refused or timed out; dial: every candidate failed)
 
-An inbound connection is LIVE when the client proved its key. A dial is LIVE when HANDSHAKE_DONE arrives: only
-then is it known that the server accepted *our* key (iroh-wire.md section 1.4, pitfall 1).
+An inbound connection is LIVE when the client has proved its key. A dial is LIVE when HANDSHAKE_DONE arrives:
+in TLS 1.3 the client finishes before the server has checked the client's key.
 """
 
 from __future__ import annotations
@@ -48,27 +48,28 @@ from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, VIRTUAL, Address, Datagr
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-TIMER_NUDGE_S = 1e-6  # aioquic's loss timer does nothing at its exact deadline and would fire for ever
-MIN_TIMER_S = 1e-3  # ours: nothing can spin, and the pacer's microseconds become bursts of up to 16 packets
-KEEP_ALIVE_JITTER = 0.2  # D2
-PING_AT_PURE_ACKS = 64  # ours: aioquic keeps a record of each until a packet after it is acknowledged
-MAX_PURE_ACKS = 2_048  # ours: 10 s of acknowledging without ever being acknowledged, 1.2 MB
-PROOF_S = 1.5  # requirements.md J7: a connection that a change of networks broke is replaced within 3 s
+TIMER_NUDGE_S = 1e-6  # at its exact deadline aioquic's loss timer has no effect and would fire for ever
+MIN_TIMER_S = 1e-3  # prevents busy loops; the pacer's microseconds become bursts of up to 16 packets
+KEEP_ALIVE_JITTER = 0.2  # share of the interval, either way
+PING_AT_PURE_ACKS = 64  # aioquic keeps a record of each ACK-only packet until a later packet is acknowledged
+MAX_PURE_ACKS = 2_048  # 10 s of ACK-only packets while nothing of ours is acknowledged, 1.2 MB
+# How long ``ping`` waits for an answer: a connection that a network change broke is replaced within 3 s.
+PROOF_S = 1.5
 PROOF_RTTS = 5.0  # ... but a slow path gets time for a second try
-PLACES_PER_DIAL = 5  # as node.peers.room: one place of five is ours
-MAX_REASON_BYTES = 200  # ours: aioquic raises when the close frame does not fit into its packet
-MAX_NOTE_BYTES = 256  # ours: beside the streams there are only short words
+PLACES_PER_DIAL = 5  # as node.peers.room: one slot in five is reserved for our dials
+MAX_REASON_BYTES = 200  # aioquic raises an error when the close frame does not fit into its packet
+MAX_NOTE_BYTES = 256  # only short messages are sent beside the streams
 
 
 def too_many_connections(limits: QuicLimits) -> LimitReached:
-    """Return why a dial cannot begin, or end well."""
+    """Return the error of a dial for which there is no free connection slot."""
     return LimitReached(
         "too many connections", limit="quic.connections", max=limits.max_connections, retry_at_ms=None
     )
 
 
 class Phase(Enum):
-    """Life of a connection."""
+    """Phases of a connection."""
 
     HANDSHAKING = auto()
     LIVE = auto()
@@ -77,23 +78,23 @@ class Phase(Enum):
 
 @dataclass(slots=True)
 class Table:
-    """What all connections of an endpoint share."""
+    """State that all connections of an endpoint share."""
 
     limits: QuicLimits
     rng: Rng
     counters: QuicCounters
     events: list[QuicEvent]
-    by_cid: dict[bytes, ConnectionCore | Farewell]
-    dirty: dict[ConnectionCore, None]  # have something to send, or a new deadline
+    by_cid: dict[bytes, ConnectionCore | ClosedConnection]
+    dirty: dict[ConnectionCore, None]  # connections with something to send, or with a new deadline
     half_open: dict[ConnectionCore, Address] = field(default_factory=dict)  # inbound handshakes
     dials: dict[ConnectionCore, None] = field(default_factory=dict)
     live: int = 0
 
     def has_room(self, *, inbound: bool) -> bool:
-        """Say whether one more connection may live.
+        """Return whether one more connection is allowed.
 
-        Places are kept for our dials under way, one of five at most: else those who knock without end take
-        what was made free for a dial before it is through (S1).
+        Slots are reserved for our dials in progress, at most one in five. Otherwise peers that keep
+        connecting would take a slot that was freed for a dial before the dial is done.
         """
         most = self.limits.max_connections
         kept = min(len(self.dials), most // PLACES_PER_DIAL) if inbound else 0
@@ -101,8 +102,8 @@ class Table:
 
 
 @dataclass(slots=True)
-class Farewell:
-    """What is left of a closed connection for a while: it repeats the close and swallows late packets."""
+class ClosedConnection:
+    """Remains of a closed connection for a while: repeats the close and absorbs late packets."""
 
     cids: list[bytes]
     datagrams: list[Datagram]
@@ -111,7 +112,7 @@ class Farewell:
 
 
 class ConnectionCore:
-    """Sans-IO. The endpoint calls the first block of methods, the owner of the connection the second."""
+    """One connection, sans-IO. The endpoint calls the first group of methods, the owner the second."""
 
     __slots__ = (
         "_answered_at",
@@ -167,9 +168,9 @@ class ConnectionCore:
         self._responder: Address | None = None
         self._shown_address: Address | None = None
         self._answered_at = inf
-        self._calls: list[Address] = []  # where a peer that dialled us shall hear from us, once
+        self._calls: list[Address] = []  # addresses to ping once, for a peer that dialled us
         self._failure: SidecarError | None = None
-        self._held: list[QuicEvent] = []  # what came before LIVE; the stream windows bound it
+        self._held: list[QuicEvent] = []  # events from before LIVE; the stream windows limit them
         self._local_close: ConnectionLost | None = None
         self._is_broken = False
         self._is_given_up = False
@@ -177,13 +178,13 @@ class ConnectionCore:
         self._is_reset = False
         self._keep_alive_s = inf
         self._pinged_at = self._doubted_at = -inf
-        self._rests_until = -inf  # no ping is due before, nor is the peer given up
+        self._rests_until = -inf  # until then no ping is due and the peer is not given up
         self._rekey_at = table.limits.key_update_packets
 
-    # --- For the endpoint ----------------------------------------------------------------------------------
+    # --- for the endpoint ----------------------------------------------------------------------------------
 
     def receive(self, run: Sequence[bytes], address: Address, now: float) -> None:
-        """Take datagrams that came one after the other from one address; never raises."""
+        """Handle successive datagrams from one address; never raises."""
         paths = self._paths
         sender = address
         if paths is not None:
@@ -196,12 +197,12 @@ class ConnectionCore:
         newest = quic.newest_packet if may_move else -1
         try:
             quic.receive_run(run, sender, now)
-        except Exception:  # whatever a datagram can break in the library costs one connection, not the node
+        except Exception:  # a datagram that breaks aioquic may cost one connection, but not the node
             self._responder = self._responder or address
             self._break()
             return
         if may_move and paths is not None and quic.newest_packet > newest and paths.move(address):
-            quic.path_changed()  # a datagram was authentic
+            quic.path_changed()  # an authentic datagram came from the new address
         if self.phase is Phase.HANDSHAKING and paths is not None:
             if self._responder is None and quic.is_answered:
                 self._responder, self._answered_at = address, now
@@ -211,7 +212,7 @@ class ConnectionCore:
                 self._responder = address
 
     def collect(self, now: float) -> None:
-        """Move what the library has to say into the endpoint's events."""
+        """Convert aioquic's events into events of the endpoint."""
         quic = self._quic
         out = self._table.events if self.phase is Phase.LIVE else self._held
         while quic.has_events:
@@ -249,7 +250,7 @@ class ConnectionCore:
                 self._table.events.append(Progressed(self))
 
     def on_timer(self, now: float, ping_until: float) -> None:
-        """Let time pass up to ``now``; ping if that is due at ``ping_until``, a little later."""
+        """Run everything that is due by ``now``; send a ping if one is due by ``ping_until``."""
         quic = self._quic
         if self.phase is Phase.HANDSHAKING:
             if now >= self._deadline:
@@ -258,7 +259,8 @@ class ConnectionCore:
             elif now >= self._stalls_at:
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "no progress")
         elif now >= self._dead_at:
-            # Before the negotiated idle time: our heartbeats went unanswered, the path or the peer is gone.
+            # Earlier than the negotiated idle timeout: our keep-alives went unanswered, so the path or the
+            # peer is gone.
             self._close(ConnectionLost(0, "silent", by_peer=False, kind=LossKind.IDLE))
         elif quic.pure_acks > MAX_PURE_ACKS:
             self._close_transport(QuicErrorCode.PROTOCOL_VIOLATION, "nothing is acknowledged")
@@ -276,7 +278,7 @@ class ConnectionCore:
             self._break()
 
     def transmit(self, now: float) -> list[Datagram]:
-        """Return what is to be sent now, and set ``due``. Afterwards ask ``is_over``."""
+        """Return the datagrams to send now, and set ``due``. Check ``is_over`` afterwards."""
         if self._is_broken:
             return []
         quic = self._quic
@@ -290,7 +292,7 @@ class ConnectionCore:
                 quic.send_ping(0)
                 trials += [(data, address) for data, _ in quic.datagrams_to_send(now)]
             timer = quic.get_timer()
-            if timer is not None and timer <= now:  # it came due while we were busy
+            if timer is not None and timer <= now:  # it came due while we were working
                 quic.handle_timer(now + TIMER_NUDGE_S)
                 flight += quic.datagrams_to_send(now)
                 timer = quic.get_timer()
@@ -298,7 +300,8 @@ class ConnectionCore:
             self._break()
             return []
         if quic.close_event is not None and (self._is_unheard or not quic.may_say_more):
-            flight = []  # an address that nobody proved gets no close beyond three times its bytes
+            # Anti-amplification: an unvalidated address gets no close beyond three times its bytes.
+            flight = []
         if timer is None:
             timer = inf
         elif timer < now + MIN_TIMER_S and quic.close_event is None:
@@ -307,25 +310,26 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._stalls_at)
         else:
-            if timer >= self._rests_until:  # while we talk both moments move away: no need to know them
+            # Traffic postpones both times, so they are computed only now and then.
+            if timer >= self._rests_until:
                 self._rests_until = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._rests_until)
-        if quic.has_events:  # connection ids that this flight announces
+        if quic.has_events:  # new connection ids that this flight announces
             self.collect(now)
         return (flight if self._paths is None else self._paths.route(flight)) + trials
 
     @property
     def handshake_ends_at(self) -> float:
-        """When the handshake ends at the latest."""
+        """Latest possible end of the handshake."""
         return self._deadline
 
     @property
     def is_over(self) -> bool:
-        """Say whether the connection ended and its last datagrams were handed out."""
+        """Return whether the connection has ended and its last datagrams were handed out."""
         return self._is_broken or (self._quic.close_event is not None and not self._quic.is_close_pending)
 
     def restart(self, quic: BoundedConnection) -> None:
-        """Begin another attempt of a failed dial, without the candidate that spoilt the last one."""
+        """Start another attempt of a failed dial, without the candidate that made the last one fail."""
         self._quic.release()
         self._quic = quic
         self._responder, self._answered_at = None, inf
@@ -333,7 +337,7 @@ class ConnectionCore:
         self._is_broken = False
 
     def give_up_responder(self) -> bool:
-        """After a failed attempt: note why, drop the candidate that answered, say whether others are left."""
+        """Store the error of a failed attempt and drop its candidate; return whether others are left."""
         error = self._attempt_error()
         if self._failure is None or isinstance(error, IdentityMismatch):
             self._failure = error
@@ -343,36 +347,36 @@ class ConnectionCore:
         return self._responder is not None and self._paths.drop(self._responder)
 
     def dial_error(self) -> SidecarError:
-        """Return why the dial failed, for its caller."""
+        """Return the error for the caller of the dial."""
         return self._failure or HandshakeFailed("the handshake failed", reason="")
 
     def unreachable(self, address: Address) -> None:
-        """The socket has no route to ``address``; when that is true of every candidate the dial ends."""
+        """Stop using ``address``, which has no route; the dial ends when no candidate is left."""
         if self.phase is Phase.HANDSHAKING and self._paths is not None and not self._paths.drop(address):
             self._is_given_up = True
             self._failure = self._failure or Offline("no route to any address of the peer")
             self._close_transport(QuicErrorCode.NO_ERROR, "")
 
     def follow_limits(self) -> None:
-        """The table's limits are others: keep alive and judge silence by them."""
+        """Apply changed limits to keep-alives and the dead-peer timeout."""
         if self.phase is Phase.LIVE:
             self._keep_alive_s = self._jittered_keep_alive()
             self._rests_until = -inf
             self._touch()
 
     def add_candidates(self, candidates: Iterable[Address]) -> list[Datagram]:
-        """Add addresses to a running dial; return what must be sent to them at once."""
+        """Add addresses to a dial in progress; return the datagrams to send to them at once."""
         if self.phase is not Phase.HANDSHAKING or self._paths is None:
             return []
         return self._paths.add(candidates)
 
     def give_way(self) -> None:
-        """End an unfinished handshake without a word: others want its place."""
+        """End an unfinished handshake without a close, because another one needs its slot."""
         self._is_broken = True
         self._touch()
 
     def peer_reset(self) -> None:
-        """The peer lost its state: end without another word (RFC 9000 section 10.3)."""
+        """End without a close, because the peer has lost its state (RFC 9000 section 10.3)."""
         self._is_reset = True
         self._is_broken = True
         self._touch()
@@ -382,17 +386,17 @@ class ConnectionCore:
         return self._quic.peer_reset_tokens()
 
     def add_cid(self, cid: bytes) -> None:
-        """Let datagrams with this destination find us."""
+        """Register a connection id, so that datagrams with it reach this connection."""
         self.cids[cid] = None
         self._table.by_cid[cid] = self
 
     def end(self) -> None:
-        """It is over, and everybody who has to know was told why."""
+        """Release all memory; the end has been reported before."""
         self.phase = Phase.CLOSED
         self._quic.release()
 
     def lost(self) -> ConnectionLost:
-        """Say how it ended; meaningful once ``is_over``."""
+        """Return how the connection ended; valid once ``is_over``."""
         if self._local_close is not None:
             return self._local_close
         if self._is_reset:
@@ -413,23 +417,23 @@ class ConnectionCore:
             is_transport=event.frame_type is not None,
         )
 
-    # --- For the owner -------------------------------------------------------------------------------------
+    # --- for the owner -------------------------------------------------------------------------------------
 
     @property
     def address(self) -> Address:
-        """Where our datagrams go now; of a dial in progress the first candidate."""
+        """Current destination of our datagrams; for a dial in progress the first candidate."""
         if self._paths is None:
             return cast("Address", self._quic.get_peer_address())
         return self._paths.selected or (self._paths.candidates or self._paths.tried)[0]
 
     @property
     def is_answered(self) -> bool:
-        """Say whether a candidate of this dial answered, and has not been dropped for another one."""
+        """Return whether a candidate of this dial has answered and has not been dropped since."""
         return self._responder is not None
 
     @property
     def heard_at(self) -> float:
-        """When the peer was heard the last time."""
+        """When the peer was last heard."""
         return max(self._quic.last_received, self.established_at)
 
     @property
@@ -439,69 +443,73 @@ class ConnectionCore:
 
     @property
     def is_closed(self) -> bool:
-        """Say whether nothing can be sent any more."""
+        """Return whether nothing can be sent any more."""
         return self.phase is Phase.CLOSED or self._is_broken or self._quic.close_event is not None
 
     def open_uni(self) -> int:
-        """Open a stream to the peer; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream; LimitReached when the peer allows no more."""
         return self._quic.open_uni()
 
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> None:
-        """Queue data for the next ``transmit``. Dropped and counted when the stream or connection is over."""
+        """Queue data for the next ``transmit``.
+
+        Dropped and counted when the stream or connection has ended.
+        """
         if self.is_closed or not self._quic.send(stream_id, data, is_end=is_end):
             self._table.counters.dropped_writes += 1
             return
         self._touch()
 
     def backlog(self, stream_id: int | None) -> int:
-        """Return bytes accepted and not yet acknowledged, of one stream or of all."""
+        """Return the bytes accepted and not yet acknowledged, of one stream or of all."""
         return 0 if self.is_closed else self._quic.backlog(stream_id)
 
     def acked(self, stream_id: int) -> int:
-        """Return bytes acknowledged from the stream's start without a gap."""
+        """Return how many bytes from the stream's start are acknowledged without a gap."""
         return self._quic.acked(stream_id)
 
     @property
     def answer_delay_s(self) -> float:
-        """How long the peer held its last acknowledgement back, for the oldest packet in it."""
+        """How long the peer delayed its last acknowledgement, for the oldest packet in it."""
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
-        """Let acknowledgements of lone packets wait for company, and expect the same of the peer."""
+        """Delay ACKs of single packets so that they can travel with data, and expect the same of the peer."""
         self._quic.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Have the peer acknowledge at once what is sent next."""
+        """Make the peer acknowledge at once what is sent next."""
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._touch()
 
     def consume(self, stream_id: int, count: int) -> None:
-        """Give back the credit of ``count`` bytes."""
+        """Give the flow control credit of ``count`` bytes back to the peer."""
         self._quic.consume(stream_id, count)
         self._touch()
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
-        """Ask the peer to stop sending on the stream; what still comes is dropped."""
+        """Ask the peer to stop sending on the stream; data that still arrives is dropped."""
         if not self.is_closed:
             self._quic.stop_receiving(stream_id, code)
             self._touch()
 
     def reset(self, stream_id: int, code: int) -> None:
-        """Abandon our sending side of the stream."""
+        """Reset our sending side of the stream."""
         if not self.is_closed:
             self._quic.abandon(stream_id, code)
             self._touch()
 
     @property
     def is_waiting_for_ack(self) -> bool:
-        """Say whether a packet is under way that the peer must acknowledge."""
+        """Return whether a packet is in flight that the peer must acknowledge."""
         return self._quic.is_waiting_for_ack
 
     def ping(self, now: float) -> None:
-        """Show the peer where we are now; it follows a client, and resets a connection that it forgot.
+        """Show the peer our present address.
 
-        Whoever dialled us cannot follow: without a sign of life the connection ends soon.
+        It follows a client, and resets a connection that it has forgotten. A peer that dialled us cannot
+        follow to a new address: if it does not answer, the connection ends soon.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
@@ -512,9 +520,9 @@ class ConnectionCore:
     def try_paths(self, addresses: Iterable[Address], *, is_mutual: bool = False) -> None:
         """Move to the first of the addresses where the peer answers.
 
-        Only who dialled can: the other side would drop what comes from elsewhere (RFC 9000 section 9). When
-        that is ``is_mutual``, the peer does the same at this moment: then who was dialled pings, too, so that
-        its router lets the other one in, and stays where it is.
+        Only the side that dialled can move: the other side would drop packets from a new address (RFC 9000
+        section 9). ``is_mutual`` means that the peer probes at the same moment. Then the dialled side sends
+        pings too, which open its NAT, but keeps its path.
         """
         if self.phase is not Phase.LIVE or self.is_closed:
             return
@@ -525,7 +533,7 @@ class ConnectionCore:
         self._touch()
 
     def send_note(self, data: bytes) -> None:
-        """Say up to ``MAX_NOTE_BYTES`` beside the streams (RFC 9221); they may get lost."""
+        """Send a note of up to ``MAX_NOTE_BYTES`` beside the streams (RFC 9221); it can get lost."""
         if self.phase is Phase.LIVE and not self.is_closed and self._quic.takes_notes:
             self._quic.send_datagram_frame(data)
             self._touch()
@@ -535,11 +543,11 @@ class ConnectionCore:
         self._close(ConnectionLost(code, reason, by_peer=False, kind=LossKind.LOCAL))
 
     def refuse(self, reason: str) -> None:
-        """Turn an inbound connection down with CONNECTION_REFUSED."""
+        """Refuse an inbound connection with CONNECTION_REFUSED."""
         code = int(QuicErrorCode.CONNECTION_REFUSED)
         self._close(ConnectionLost(code, reason, by_peer=False, kind=LossKind.LOCAL, is_transport=True))
 
-    # --- Private -------------------------------------------------------------------------------------------
+    # --- internals -----------------------------------------------------------------------------------------
 
     def _untold(self) -> list[Address]:
         if self._paths is not None:
@@ -566,10 +574,10 @@ class ConnectionCore:
         table = self._table
         proven = self._quic.proven_peer
         if proven is None or (self.peer is not None and proven != self.peer):
-            # Cannot happen while rpk.py holds; if it ever does not, nobody gets in.
+            # Cannot happen while rpk.py is correct. If it is not, the peer must still not get in.
             self._close(ConnectionLost(int(QuicErrorCode.INTERNAL_ERROR), "", False, LossKind.LOCAL, True))
             return
-        if not table.has_room(inbound=self.inbound):  # the last place went while we shook hands
+        if not table.has_room(inbound=self.inbound):  # the last slot was taken during the handshake
             table.counters.refused += 1
             self._is_given_up = True
             self._failure = too_many_connections(table.limits)
@@ -613,19 +621,19 @@ class ConnectionCore:
 
     @property
     def _is_unheard(self) -> bool:
-        """Say whether a dial ran out of time without any answer: then there is nobody to say goodbye to."""
+        """Return whether a dial timed out without any answer: then there is no peer to send a close to."""
         return self._is_late and self._paths is not None and self._responder is None
 
     @property
     def _stalls_at(self) -> float:
-        """When a candidate that answered is given up for the others; never for the last one."""
+        """When a candidate that answered is given up in favor of others; never for the last one."""
         if self._paths is None or len(self._paths.candidates) < 2:
             return inf
         return self._answered_at + self._table.limits.dial_stall_s
 
     @property
     def ping_at(self) -> float:
-        """When a live connection wants to be heard again."""
+        """When the next keep-alive is due."""
         return max(self._quic.last_received, self._pinged_at) + self._keep_alive_s
 
     @property

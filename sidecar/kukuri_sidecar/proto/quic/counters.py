@@ -1,4 +1,4 @@
-"""What the QUIC layer counts. Plain integers, read by metrics; every silent drop has one."""
+"""Counters of the QUIC layer, read by the metrics. Every silent drop is counted."""
 
 from __future__ import annotations
 
@@ -7,33 +7,33 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class QuicCounters:
-    """Since the endpoint was made."""
+    """Counts since the endpoint was created."""
 
     datagrams_in: int = 0
     datagrams_out: int = 0
     bytes_in: int = 0
     bytes_out: int = 0
-    dialled: int = 0  # dials that became a connection
+    dialled: int = 0  # dials that led to a connection
     dials_failed: int = 0
-    accepted: int = 0  # inbound handshakes that became a connection
-    handshakes_failed: int = 0  # inbound: refused by TLS, timed out or given up
-    refused: int = 0  # inbound: no room, or nobody wanted it
+    accepted: int = 0  # inbound handshakes that led to a connection
+    handshakes_failed: int = 0  # inbound: rejected by TLS, timed out or evicted
+    refused: int = 0  # inbound: no free slot, or no ALPN is accepted
     closed: int = 0
     idle_timeouts: int = 0
 
     half_open_full: int = 0  # Initials dropped: too many unfinished handshakes
-    displaced: int = 0  # unfinished handshakes that made room for others
+    displaced: int = 0  # unfinished handshakes that were evicted for new ones
     rate_limited: int = 0  # Initials dropped: too many handshakes per second
     retries_sent: int = 0
     bad_tokens: int = 0
-    malformed: int = 0  # long headers that cannot be a first Initial of version 1
-    strays: int = 0  # packets of connections we do not have
-    strangers_dropped: int = 0  # more unknown datagrams than we look at
-    foreign_address: int = 0  # right connection id, but not from an address that we dialled
+    malformed: int = 0  # too short, or a long header that cannot be a first Initial of version 1
+    strays: int = 0  # packets of unknown connections
+    strangers_dropped: int = 0  # datagrams of unknown connections above the rate limit
+    foreign_address: int = 0  # known connection id, but from an address that we did not dial
     resets_sent: int = 0
     resets_received: int = 0
-    datagram_frames: int = 0  # QUIC DATAGRAM frames: too long for a note
-    dropped_writes: int = 0  # sends on a stream or connection that was already over
+    datagram_frames: int = 0  # QUIC DATAGRAM frames that were dropped as too long
+    dropped_writes: int = 0  # sends on a stream or connection that had ended
 
-    library_errors: int = 0  # exceptions out of aioquic: the connection was dropped
-    timer_spins: int = 0  # timers that wanted to fire again at once: slowed down to 1 ms
+    library_errors: int = 0  # exceptions raised by aioquic: the connection was dropped
+    timer_spins: int = 0  # timers that were due again at once, and were delayed to 1 ms

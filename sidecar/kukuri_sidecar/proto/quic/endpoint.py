@@ -1,8 +1,8 @@
-"""The connection table of one endpoint: who a datagram belongs to, who may connect, who is dialled.
+"""Connection table of one endpoint: assigns datagrams to connections, accepts and dials connections.
 
-Sans-IO: ``receive``, ``on_deadline`` and the connections' own methods change state; ``take_events`` says what
-happened, ``transmit`` what must be sent (one pass per connection, however many datagrams came), ``deadline``
-when to call ``on_deadline``. Call ``transmit`` before asking for ``deadline``.
+Sans-IO: ``receive``, ``on_deadline`` and the methods of connections change state. Then ``take_events``
+returns what happened, ``transmit`` what to send (one pass per connection, however many datagrams arrived),
+and ``deadline`` when to call ``on_deadline``. Call ``transmit`` before ``deadline``.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, Admission, is_l
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES, BoundedConnection
 from kukuri_sidecar.proto.quic.connection import (
     KEEP_ALIVE_JITTER,
+    ClosedConnection,
     ConnectionCore,
-    Farewell,
     Phase,
     Table,
     too_many_connections,
@@ -41,9 +41,9 @@ if TYPE_CHECKING:
     from aioquic.quic.configuration import QuicConfiguration
 
 RESET_KEY_LABEL = b"kukuri-sidecar/quic-stateless-reset/1"
-MAX_FAREWELLS = 64  # ours: closed connections that still answer late packets; 1-2 KB each
-FAREWELL_S = 1.0  # ours: about 3 PTO on a slow path (RFC 9000 section 10.2)
-CID_TABLE_START = 1  # where a short header's connection id starts
+MAX_FAREWELLS = 64  # closed connections that still answer late packets; 1-2 KB each
+FAREWELL_S = 1.0  # about 3 PTO on a slow path (RFC 9000 section 10.2)
+CID_TABLE_START = 1  # offset of the connection id in a short header
 
 
 class EndpointCore:
@@ -58,18 +58,18 @@ class EndpointCore:
         rng: Rng,
         counters: QuicCounters | None = None,
     ) -> None:
-        """``alpns`` are what inbound connections may ask for; an empty list accepts nobody."""
+        """``alpns`` are the protocols for inbound connections; with an empty list none are accepted."""
         silence_library_log()
         congestion.register()
         self.counters = QuicCounters() if counters is None else counters
         self.connections: dict[ConnectionCore, None] = {}  # in every phase but CLOSED
-        self.flights = 0  # since the start: a connection and what one ``transmit`` had for it
+        self.flights = 0  # total of flights, which are the datagrams of one connection in one ``transmit``
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
         self._connection_class = FastConnection if limits.has_fast_paths else BoundedConnection
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
-        self._farewells: dict[int, Farewell] = {}
+        self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
         self._events: list[QuicEvent] = []
         self._table = Table(limits, rng, self.counters, self._events, {}, {})
@@ -77,14 +77,15 @@ class EndpointCore:
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
         self._clients: dict[str, QuicConfiguration] = {}  # by ALPN; the node dials a handful
 
-    # --- In ------------------------------------------------------------------------------------------------
+    # --- input ---------------------------------------------------------------------------------------------
 
     def receive(self, batch: Iterable[Datagram], now: float) -> None:
-        """Take datagrams with their source addresses; never raises."""
+        """Handle datagrams with their source addresses; never raises."""
         touched: dict[ConnectionCore, None] = {}
         by_cid = self._table.by_cid
         counters = self.counters
-        run: list[bytes] = []  # neighbours from one address to one connection, which takes them together
+        # Successive datagrams from one address to one connection are processed together.
+        run: list[bytes] = []
         run_owner: ConnectionCore | None = None
         run_address: Address | None = None
         for data, address in batch:
@@ -100,7 +101,7 @@ class EndpointCore:
             if owner is run_owner and owner is not None and address == run_address:
                 run.append(data)
                 continue
-            if isinstance(owner, Farewell):
+            if isinstance(owner, ClosedConnection):
                 if now < owner.until:
                     self._late(owner)
                     continue
@@ -122,11 +123,15 @@ class EndpointCore:
             dirty[connection] = None
 
     def on_deadline(self, now: float) -> None:
-        """Let time pass up to ``now``; a heartbeat takes those along that are due soon."""
+        """Run everything that is due by ``now``.
+
+        With a due keep-alive, those that are due soon are sent as well.
+        """
         due = [connection for connection in self.connections if now >= connection.due]
         ping_until = now
         if any(one.phase is Phase.LIVE and now >= one.ping_at for one in due):
-            ping_until += 2 * KEEP_ALIVE_JITTER * self._table.limits.keep_alive_s  # all that had the last one
+            # Include every connection whose keep-alive was sent along with the last one.
+            ping_until += 2 * KEEP_ALIVE_JITTER * self._table.limits.keep_alive_s
             due += [one for one in self.live if now < one.due and ping_until >= one.ping_at]
         for connection in due:
             connection.on_timer(now, ping_until)
@@ -135,9 +140,9 @@ class EndpointCore:
         self._forget_farewells(now)
 
     def configure(self, limits: QuicLimits) -> None:
-        """Work within other limits from now on; nobody is sent away.
+        """Apply other limits; no connection is closed.
 
-        What a handshake has settled stays until the next one: idle time, windows and streams.
+        What a handshake has negotiated (idle timeout, windows, streams) changes for new connections only.
         """
         self._limits = self._table.limits = limits
         self._admission.configure(limits)
@@ -149,11 +154,11 @@ class EndpointCore:
     def dial(
         self, peer: EndpointId | None, alpn: str, candidates: Sequence[Address], now: float, deadline: float
     ) -> ConnectionCore:
-        """Dial all ``candidates`` at once; ends with Established or, at ``deadline`` at last, DialFailed.
+        """Dial all ``candidates`` at once; ends with Established or, by ``deadline``, with DialFailed.
 
-        Without a ``peer`` whoever answers is welcome, and proves its own id in the handshake.
+        Without ``peer``, any endpoint that answers is accepted, and proves its own id in the handshake.
 
-        LimitReached when too many dials or connections are open.
+        Raises LimitReached when too many dials or connections are open.
         """
         limits = self._limits
         if len(self._table.dials) >= limits.max_dials:
@@ -172,23 +177,23 @@ class EndpointCore:
         return connection
 
     def add_candidates(self, connection: ConnectionCore, candidates: Sequence[Address]) -> None:
-        """Add addresses to a running dial; they get the first flight with the next ``transmit``."""
+        """Add addresses to a dial in progress; the next ``transmit`` sends them the first flight."""
         self._admission.replies += connection.add_candidates(candidates)
 
     def unreachable(self, address: Address) -> None:
-        """Tell that the operating system has no route to ``address``: dials stop using it."""
+        """Report that the operating system has no route to ``address``, so that dials stop using it."""
         for connection in list(self._table.dials):
             connection.unreachable(address)
 
-    # --- Out -----------------------------------------------------------------------------------------------
+    # --- output --------------------------------------------------------------------------------------------
 
     @property
     def needs_transmit(self) -> bool:
-        """Say whether ``transmit`` or ``take_events`` would return anything new."""
+        """Return whether ``transmit`` or ``take_events`` would return anything new."""
         return bool(self._table.dirty or self._events or self._admission.replies)
 
     @property
-    def our_cids(self) -> dict[bytes, ConnectionCore | Farewell]:
+    def our_cids(self) -> dict[bytes, ConnectionCore | ClosedConnection]:
         """The live table of our connection ids, for ``demux.classify``."""
         return self._table.by_cid
 
@@ -199,11 +204,11 @@ class EndpointCore:
 
     @property
     def half_open(self) -> int:
-        """Inbound handshakes under way."""
+        """Number of inbound handshakes in progress."""
         return len(self._table.half_open)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return how full the bounds are: name -> (used, limit)."""
         table, limits = self._table, self._limits
         return {
             "quic.connections": (table.live, limits.max_connections),
@@ -221,7 +226,7 @@ class EndpointCore:
         return events
 
     def transmit(self, now: float) -> list[Datagram]:
-        """Return all datagrams that are to be sent now, with their destinations."""
+        """Return all datagrams to send now, with their destinations."""
         out = self._admission.replies[:]
         self._admission.replies.clear()
         table = self._table
@@ -243,10 +248,10 @@ class EndpointCore:
         return out
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run. A scan: 3 us for 50 connections."""
+        """Return when ``on_deadline`` must run. A scan: 3 us for 50 connections."""
         return min((connection.due for connection in self.connections), default=inf)
 
-    # --- Private -------------------------------------------------------------------------------------------
+    # --- internals -----------------------------------------------------------------------------------------
 
     def _stranger(self, data: bytes, address: Address, now: float) -> ConnectionCore | None:
         """Handle a datagram with an unknown connection id; return the connection that it opens, if any."""
@@ -299,10 +304,11 @@ class EndpointCore:
         return connection
 
     def _place_for(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
-        """Say whether a handshake may begin there, and which one has to give way.
+        """Return whether a handshake from ``host`` may begin, and which unfinished one to evict for it.
 
-        Some machines that let theirs drag on would keep everybody out (D2): a second is enough for an honest
-        one, so the oldest such of the busiest address goes when no place is free.
+        Otherwise a few machines could block all slots with handshakes that they never finish. An honest one
+        is done within a second. So when no slot is free, an older one is evicted, from the address that has
+        the most.
         """
         half_open, limits = self._table.half_open, self._limits
         hosts = [address[0] for address in half_open.values()]
@@ -320,9 +326,10 @@ class EndpointCore:
         return True, max(slow, key=lambda connection: hosts.count(half_open[connection][0]))
 
     def _has_room_for(self, host: str) -> bool:
-        """Say whether another inbound connection may come from there.
+        """Return whether another inbound connection from ``host`` is allowed.
 
-        Loopback is exempt, and so are the many of one local network: a class room shares a /24.
+        Loopback is exempt. The limit per network does not apply to private addresses: a class room shares a
+        /24.
         """
         most = self._limits.max_connections_per_ip
         if is_mapped(host):
@@ -374,7 +381,7 @@ class EndpointCore:
         self._table.half_open.pop(connection, None)
 
     def _say_farewell(self, connection: ConnectionCore, flight: list[Datagram], now: float) -> None:
-        farewell = Farewell(list(connection.cids), flight, now + FAREWELL_S)
+        farewell = ClosedConnection(list(connection.cids), flight, now + FAREWELL_S)
         connection.cids.clear()
         for cid in farewell.cids:
             self._table.by_cid[cid] = farewell
@@ -383,8 +390,8 @@ class EndpointCore:
         if len(self._farewells) > MAX_FAREWELLS:
             self._drop_farewell(next(iter(self._farewells)))
 
-    def _late(self, farewell: Farewell) -> None:
-        """Repeat our close for a peer that still talks, ever more rarely (RFC 9000 section 10.2.1)."""
+    def _late(self, farewell: ClosedConnection) -> None:
+        """Repeat our close for a peer that still sends, ever more rarely (RFC 9000 section 10.2.1)."""
         farewell.seen += 1
         if farewell.seen & (farewell.seen - 1) == 0:
             self._admission.replies += farewell.datagrams

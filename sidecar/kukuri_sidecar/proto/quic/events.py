@@ -1,4 +1,4 @@
-"""What the endpoint core tells its owner. Every event names its connection."""
+"""Events of the endpoint core for its owner. Every event names its connection."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class LossKind(StrEnum):
     """Why a connection ended."""
 
     IDLE = "idle"  # nothing arrived for the idle time, or no path was left
-    CLOSED = "closed"  # a close by the peer, or by our library because the peer broke the protocol
+    CLOSED = "closed"  # closed by the peer, or by aioquic because the peer violated the protocol
     RESET = "reset"  # the peer lost its state (stateless reset)
     LOCAL = "local"  # we closed it
 
@@ -34,14 +34,14 @@ class ConnectionLost:
 
 @dataclass(frozen=True, slots=True)
 class Established:
-    """The connection lives and its peer is proven: a dial came through, or an inbound handshake is done."""
+    """The connection is established and the peer's key is proven, after a dial or an inbound handshake."""
 
     connection: ConnectionCore
 
 
 @dataclass(frozen=True, slots=True)
 class DialFailed:
-    """The dial is over without a connection; ``error`` is what the caller gets."""
+    """The dial ended without a connection; ``error`` is for the caller."""
 
     connection: ConnectionCore
     error: SidecarError
@@ -49,7 +49,7 @@ class DialFailed:
 
 @dataclass(slots=True)
 class StreamData:
-    """Bytes in order; ``end`` when the stream is complete. Give ``len(data)`` back with ``consume``."""
+    """Stream data in order; ``end`` marks the end of the stream. Give the credit back by ``consume``."""
 
     connection: ConnectionCore
     stream_id: int
@@ -59,7 +59,7 @@ class StreamData:
 
 @dataclass(frozen=True, slots=True)
 class StreamReset:
-    """The peer abandoned its sending side; its credit is already returned."""
+    """The peer reset its sending side; the credit has been returned already."""
 
     connection: ConnectionCore
     stream_id: int
@@ -68,7 +68,7 @@ class StreamReset:
 
 @dataclass(frozen=True, slots=True)
 class StreamStopped:
-    """The peer does not want our data (STOP_SENDING); our sending side is over."""
+    """The peer does not want our data (STOP_SENDING); our sending side has ended."""
 
     connection: ConnectionCore
     stream_id: int
@@ -77,21 +77,21 @@ class StreamStopped:
 
 @dataclass(frozen=True, slots=True)
 class Progressed:
-    """Acknowledgements arrived: backlogs may have fallen."""
+    """Acknowledgements arrived: backlogs may be smaller."""
 
     connection: ConnectionCore
 
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """The peer is at another address now."""
+    """The peer has another address now."""
 
     connection: ConnectionCore
 
 
 @dataclass(frozen=True, slots=True)
 class NoteReceived:
-    """The peer said something beside the streams: up to ``MAX_NOTE_BYTES``; others may be lost."""
+    """The peer sent a note beside the streams, of up to ``MAX_NOTE_BYTES``. Notes can get lost."""
 
     connection: ConnectionCore
     data: bytes

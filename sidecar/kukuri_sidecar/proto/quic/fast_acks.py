@@ -1,7 +1,7 @@
-"""Acknowledgements of whole flights: one accounting step per flight and stream, not one per packet.
+"""Batch processing of acknowledgements: one accounting step per flight and stream, not one per packet.
 
-What an acknowledgement means (round trips, losses, probes) stays aioquic's: it is left the newest packet of
-each range, and everything older in it is settled here.
+aioquic still interprets each acknowledgement (round-trip time, losses, probes). It gets only the newest
+packet of each range; all older packets of the range are settled here.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from aioquic.quic.rangeset import RangeSet
     from aioquic.quic.stream import QuicStreamSender
 
-Piece = tuple["QuicStreamSender", int, int, bool]  # of which stream, from, to, with its end?
+Piece = tuple["QuicStreamSender", int, int, bool]  # stream, start and stop offset, FIN
 
 
 class SentPacket:
-    """What is remembered of a packet that fast_send.py made; speaks the interface of QuicSentPacket."""
+    """Record of a packet that fast_send.py sent; has the interface of aioquic's QuicSentPacket."""
 
     __slots__ = (
         "acks_up_to",
@@ -53,11 +53,11 @@ class SentPacket:
         self.sent_bytes = sent_bytes
         self.pieces = pieces
         self.space = space
-        self.acks_up_to = acks_up_to  # the newest packet that it acknowledged; -1: no ACK frame
+        self.acks_up_to = acks_up_to  # the newest packet that it acknowledges; -1 without an ACK frame
 
     @property
     def is_ack_eliciting(self) -> bool:
-        """Say whether the peer must acknowledge it."""
+        """Return whether the peer must acknowledge the packet."""
         return bool(self.pieces)
 
     in_flight = is_ack_eliciting
@@ -65,8 +65,8 @@ class SentPacket:
     @property
     def delivery_handlers(
         self,
-    ) -> list[tuple[Any, tuple[Any, ...]]]:  # Any: aioquic's functions, each its own
-        """What aioquic calls when it settles the packet itself."""
+    ) -> list[tuple[Any, tuple[Any, ...]]]:  # Any: aioquic's callbacks have different arguments
+        """Callbacks for packets that aioquic settles itself."""
         handlers: list[tuple[Any, tuple[Any, ...]]] = [
             (sender.on_data_delivery, (start, stop, is_end)) for sender, start, stop, is_end in self.pieces
         ]
@@ -80,18 +80,18 @@ class SentPacket:
 
 
 class FastRecovery(QuicPacketRecovery):
-    """aioquic's loss recovery behind a step that settles flights."""
+    """aioquic's loss recovery, preceded by a step that settles whole flights."""
 
     @classmethod
     def upgrade(cls, recovery: QuicPacketRecovery) -> None:
-        """Make a recovery that aioquic created one of ours."""
+        """Turn a recovery object that aioquic created into a FastRecovery."""
         recovery.__class__ = cls
 
-    # recovery.py:257
+    # Overrides aioquic's recovery.py:257.
     def on_ack_received(
         self, *, ack_rangeset: RangeSet, ack_delay: float, now: float, space: QuicPacketSpace
     ) -> None:
-        """Settle all but the newest packet of each range, then let aioquic conclude."""
+        """Settle all but the newest packet of each range, then let aioquic process the rest."""
         sent = space.sent_packets
         if len(sent) > 2:
             numbers = list(sent)
@@ -103,7 +103,7 @@ class FastRecovery(QuicPacketRecovery):
 
     def _settle(self, numbers: list[int], space: QuicPacketSpace, now: float) -> None:
         sent = space.sent_packets
-        control: Any = self._cc  # Any: only ours takes several packets at once
+        control: Any = self._cc  # Any: only our controller takes several packets at once
         is_model = type(control) is BandwidthModel
         size = count = 0
         acks_up_to = -1

@@ -1,10 +1,9 @@
-"""Receiving without detours: a 1-RTT packet of the peer we know, on the path we know, with stream data or
-ACKs.
+"""Fast path for receiving: 1-RTT packets with stream data or ACKs, on the known path of a known peer.
 
-aioquic 1.7.2 is flat and interpreter-bound: only fewer Python steps per packet help (performance.md section
-3.3). Anything that is not the frequent case goes to aioquic before any state has changed; from the first rare
-frame on the rest of a packet does. Every rule of `bounded.py` holds: what would touch a reassembly buffer or
-a limit is rare by definition.
+aioquic 1.7.2 has no hot spot; its time goes into many small Python steps, so only fewer steps per packet
+help. Any packet that is not a frequent case goes to aioquic before state has changed, and so does the rest of
+a packet from its first rare frame on. All limits of ``bounded.py`` hold: a frame that would touch a
+reassembly buffer or a limit counts as rare.
 """
 
 from __future__ import annotations
@@ -31,18 +30,20 @@ if TYPE_CHECKING:
 
 CONNECTED = QuicConnectionState.CONNECTED
 SHORT_HEADER = 0x40  # RFC 9000 section 17.3.1: form 0, fixed bit 1
-SAMPLE_AT, SAMPLE_BYTES = 4, 16  # RFC 9001 section 5.4.2, from the packet number on
+SAMPLE_AT, SAMPLE_BYTES = 4, 16  # RFC 9001 section 5.4.2, counted from the packet number
 MASK_BYTES = 16
 STREAM_WITHOUT_END, ACK = 0x08, 0x02
-IDLE_REFRESH_S = 1.0  # ours: the idle time follows the round trips, but costs 2 us to compute
-ACK_AT_PACKETS = 64  # ours: a fast sender does not wait out our delay; RFC 9000 section 13.2.2 would have 2
-LONE_PACKETS = 4  # ours: as soon as more are unanswered, `ack_delay_s` is the limit
-FULL_BYTES = 1_150  # ours: of the 1,200 that every path takes; who sends less has nothing more to say
+IDLE_REFRESH_S = 1.0  # the idle timeout depends on the round-trip time, but takes 2 us to compute
+ACK_AT_PACKETS = 64  # a fast sender need not wait for our ACK delay; RFC 9000 section 13.2.2 recommends 2
+LONE_PACKETS = 4  # with more unacknowledged packets, the ACK delay is ``ack_delay_s``
+# Size of a full datagram, out of the 1,200 bytes that every path carries. A smaller datagram means the
+# sender's queue is empty.
+FULL_BYTES = 1_150
 VARINT_MASKS = (0x3F, 0x3FFF, 0x3FFF_FFFF, 0x3FFF_FFFF_FFFF_FFFF)
 
 
 class StreamRun(QuicEvent):
-    """Data of one stream that arrived in order and in one go: what several StreamDataReceived would say."""
+    """Data of one stream that arrived in order and at once; replaces several StreamDataReceived."""
 
     __slots__ = ("parts", "size", "stream_id")
 
@@ -53,7 +54,7 @@ class StreamRun(QuicEvent):
 
     @property
     def data(self) -> bytes:
-        """All of it."""
+        """All data in one piece."""
         return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)
 
 
@@ -64,7 +65,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _nearest(number: int, expected: int, window: int) -> int:
-    """Return the number that ends as ``number`` and is the nearest to the ``expected`` one."""
+    """Return the number nearest to ``expected`` that has the same low bits as ``number``."""
     if number <= expected - window // 2 and number < (1 << 62) - window:
         return number + window
     if number > expected + window // 2 and number >= window:
@@ -81,16 +82,16 @@ def header_masks(protection: Any, samples: Iterable[bytes]) -> bytes:
 
 
 class FastReceive(BoundedConnection):
-    """Overrides `receive_datagram`, `receive_run` and, for its own delays, `acknowledge_late`."""
+    """Overrides ``receive_datagram``, ``receive_run`` and, for its own delays, ``acknowledge_late``."""
 
     _receiving: Any = None  # Any: aioquic's keys and packet space of 1-RTT, once the handshake is confirmed
     _full_bytes: float = FULL_BYTES
-    _is_held_up = False  # a full datagram came last: the peer may wait for us to let out more
-    _unanswered = 0  # packets since the last acknowledgement ...
-    _rides_at = inf  # ... which may travel with data from this moment on
+    _is_held_up = False  # the last datagram was full: the peer may need our ACK to send more
+    _unanswered = 0  # packets since our last acknowledgement ...
+    _rides_at = inf  # ... which may travel with data from this time on
     _idle_s = 0.0
     _idle_at = -1e9
-    _run: StreamRun | None = None  # the newest event, while it can grow
+    _run: StreamRun | None = None  # the newest event, while data can be added to it
 
     def _arm_receiving(self) -> Any:
         if (
@@ -103,17 +104,20 @@ class FastReceive(BoundedConnection):
         return self._receiving
 
     def acknowledge_late(self) -> None:
-        """As `BoundedConnection`; a sidecar's window is never so small that it waits for few packets."""
+        """Like the method of ``BoundedConnection``. Full datagrams no longer cause an early ACK.
+
+        A sidecar's congestion window is never so small that it has to wait for the ACK of a few packets.
+        """
         super().acknowledge_late()
         self._full_bytes = inf
 
-    # connection.py:743
+    # Overrides aioquic's connection.py:743.
     def receive_datagram(self, data: bytes, addr: Any, now: float) -> None:
-        """Take one datagram, as aioquic does."""
+        """Handle one datagram, as aioquic does."""
         self.receive_run([data], addr, now)
 
     def receive_run(self, run: Sequence[bytes], addr: Any, now: float) -> None:
-        """Take datagrams that came together from one address; one AES call unmasks all their headers."""
+        """Handle datagrams that arrived together from one address; one AES call unmasks all their headers."""
         armed = self._receiving or self._arm_receiving()
         sample_at = 1 + len(self.host_cid) + SAMPLE_AT
         samples = [data[sample_at : sample_at + SAMPLE_BYTES] for data in run]
@@ -132,9 +136,10 @@ class FastReceive(BoundedConnection):
             at = reached
 
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
-        """Take packets from ``at`` on until one is not for us, or may have changed what we rely on.
+        """Process packets from index ``at`` on, up to one that needs aioquic or may have changed our state.
 
-        Return how far we came. What is in order, and has nothing but stream data, is put on record together.
+        Return the index that was reached. Packets in order that contain only stream data are recorded
+        together.
         """
         keys, space = self._receiving
         path = self._network_paths[0]
@@ -151,14 +156,14 @@ class FastReceive(BoundedConnection):
         first_bits = SHORT_HEADER | keys.key_phase << 2
         decrypt, iv = keys.aead._aead.decrypt, keys.aead._iv
         expected = space.expected_packet_number
-        begin = end = -1  # packets that are read and not on record
+        begin = end = -1  # packets that are processed but not recorded
         last_first = -1
         prefix = b""
         while at < len(run):
             data = run[at]
             mask_at = at * MASK_BYTES
             first = data[0] ^ (masks[mask_at] & 0x1F)
-            if first & 0xDC != first_bits or not data.startswith(cid, 1):  # reserved bits; a key update
+            if first & 0xDC != first_bits or not data.startswith(cid, 1):  # reserved bits or a key update
                 break
             if first != last_first:
                 last_first, prefix = first, b"%c%b" % (first, cid)
@@ -166,7 +171,7 @@ class FastReceive(BoundedConnection):
             # Packet number (RFC 9000 appendix A.3).
             size = (first & 3) + 1
             body_at = number_at + size
-            if size == 2:  # as aioquic and we ourselves
+            if size == 2:  # as aioquic and we send them
                 short = (data[number_at] ^ masks[mask_at + 1]) << 8 | data[number_at + 1] ^ masks[mask_at + 2]
                 number = expected & -0x10000 | short
             else:
@@ -196,7 +201,7 @@ class FastReceive(BoundedConnection):
                 end += 1
                 continue
 
-            # Another frame: aioquic wants to see all earlier packets on record, and may change anything.
+            # Another frame: aioquic needs all earlier packets to be recorded, and may change any state.
             if end > begin:
                 self._record(begin, end, last_first, end - begin, now)
             self._follow_spin(number, first)
@@ -224,7 +229,7 @@ class FastReceive(BoundedConnection):
             self._spin_highest_pn = number
 
     def _record(self, begin: int, end: int, first: int, eliciting: int, now: float) -> None:
-        """Account for the packets ``begin`` to ``end - 1``, of which so many want an acknowledgement."""
+        """Record the packets ``begin`` to ``end - 1``, of which ``eliciting`` need an acknowledgement."""
         _, space = self._receiving
         newest, expected = end - 1, space.largest_received_packet + 1
         self._follow_spin(newest, first)
@@ -252,12 +257,12 @@ class FastReceive(BoundedConnection):
             if before < ACK_AT_PACKETS <= after:
                 space.ack_at = now
             elif space.ack_at > soon and (
-                after > LONE_PACKETS or self._is_held_up or begin != expected  # a hole: a loss?
+                after > LONE_PACKETS or self._is_held_up or begin != expected  # a gap may be a loss
             ):
                 space.ack_at = soon
 
     def _take_streams(self, plain: bytes, at: int) -> int:
-        """Take the STREAM frames from ``at`` on that continue their streams; return where others begin."""
+        """Process STREAM frames from ``at`` on that continue their streams; return where others begin."""
         end = len(plain)
         credit = self._local_max_data
         while at < end:
@@ -273,7 +278,7 @@ class FastReceive(BoundedConnection):
                     offset, data_at = _varint(plain, data_at)
                 if kind & 2:
                     size = plain[data_at]
-                    if size >> 6 == 1:  # two bytes, as most
+                    if size >> 6 == 1:  # the usual size: two bytes
                         size = (size & 0x3F) << 8 | plain[data_at + 1]
                         data_at += 2
                     else:
@@ -282,7 +287,7 @@ class FastReceive(BoundedConnection):
                 else:
                     stop_at = end
                     size = end - data_at
-            except IndexError:  # cut off: aioquic says how
+            except IndexError:  # truncated: aioquic reports the error
                 break
             stream = self._streams.get(stream_id)
             if stream is None or size <= 0 or stop_at > end:
@@ -305,14 +310,14 @@ class FastReceive(BoundedConnection):
         return at
 
     def _take_others(self, plain: bytes, at: int, path: QuicNetworkPath, now: float) -> bool:
-        """Handle the frames of one packet from ``at`` on; say whether it wants an acknowledgement."""
+        """Process the frames of a packet from ``at`` on; return whether it needs an acknowledgement."""
         is_eliciting = at > 0
         while at < len(plain) and plain[at] == ACK:
             buffer = Buffer(data=plain)
             buffer.seek(at + 1)
             try:
                 self._handle_ack_frame(self._context(path, now), ACK, buffer)
-            except BufferReadError:  # cut off: aioquic says how
+            except BufferReadError:  # truncated: aioquic reports the error
                 break
             streams_at = buffer.tell()
             at = self._take_streams(plain, streams_at)

@@ -1,9 +1,9 @@
-"""Sending without detours: flights of stream data with acknowledgements, when nothing else is pending.
+"""Fast path for sending: flights of stream data and acknowledgements, when nothing else is pending.
 
-A packet is a join of its frames, and one AES call masks the headers of a whole flight. Whatever else wants to
-leave (limits, pings, resets, ends without data, new connection ids, key updates, the close) leaves through
-aioquic; so does everything before the handshake is confirmed. Congestion control, pacing, flow control and
-the meaning of every frame are aioquic's and `bounded.py`'s.
+A packet is a plain join of its frames, and one AES call computes the header protection of a whole flight.
+Anything else (limits, pings, resets, FINs without data, new connection ids, key updates, the close) is left
+to aioquic, and so is everything before the handshake is confirmed. Congestion control, pacing, flow control
+and the meaning of every frame stay with aioquic and ``bounded.py``.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from aioquic.quic.connection import QuicConnectionId, QuicNetworkPath
     from aioquic.quic.recovery import QuicPacketSpace
 
-NUMBER_BYTES = 2  # of each packet number, as aioquic
+NUMBER_BYTES = 2  # length of each packet number, as aioquic
 TAG_BYTES = 16
-FRAME_OVERHEAD_BYTES = 24  # the largest header of a STREAM frame, and one byte of data at least
-ACK_ROOM_BYTES = 512  # 64 ranges fit, mostly; push_ack_frame leaves out the oldest otherwise
-ACK_OF_ACK_EVERY = 8  # as aioquic: with gaps on record every eighth packet asks to be acknowledged
+FRAME_OVERHEAD_BYTES = 24  # the largest header of a STREAM frame, and at least one byte of data
+ACK_ROOM_BYTES = 512  # 64 ranges usually fit; otherwise push_ack_frame leaves out the oldest
+ACK_OF_ACK_EVERY = 8  # as aioquic: while there are gaps, every eighth packet asks to be acknowledged
 
 
 def _varint(value: int) -> bytes:
@@ -45,11 +45,11 @@ def _varint(value: int) -> bytes:
 
 
 class FastConnection(FastReceive):
-    """A BoundedConnection with both short ways; overrides `datagrams_to_send` and `get_timer`."""
+    """BoundedConnection with the fast paths both ways; overrides ``datagrams_to_send`` and ``get_timer``."""
 
     _sending: Any = None  # Any: aioquic's keys, packet space and CRYPTO sender of 1-RTT
-    # Two more overrides, below, keep this: eight ids need not be looked at for each flight.
-    _has_new_cids = True  # perhaps; the peer was not told
+    # Two overrides below maintain this flag, so that not every flight has to check eight connection ids.
+    _has_new_cids = True  # there may be ids that the peer does not know yet
 
     def __init__(self, **arguments: Any) -> None:
         # Any: BoundedConnection's own keyword arguments, unchanged.
@@ -101,15 +101,15 @@ class FastConnection(FastReceive):
             if not sender.buffer_is_empty and not stream.is_blocked:
                 if sender._pending._RangeSet__ranges:
                     serve.append(stream)
-                elif sender._pending_eof:  # an end without data
+                elif sender._pending_eof:  # a FIN without data
                     return None
                 else:
                     sender.buffer_is_empty = True
         return serve
 
-    # connection.py:523
+    # Overrides aioquic's connection.py:523.
     def datagrams_to_send(self, now: float) -> list[tuple[bytes, Any]]:
-        """Return what is to be sent now, as aioquic does."""
+        """Return the datagrams to send now, as aioquic does."""
         armed = self._sending or self._arm_sending()
         if self._loss._pto_count >= self._mtu.black_hole_at or len(self._network_paths) > 1:
             self._mtu.doubt()
@@ -132,11 +132,12 @@ class FastConnection(FastReceive):
         if not serve and not is_ack_due:
             return []
         flight = self._fly(serve, pair, space, now, is_ack_due=is_ack_due)
-        if len(flight) > 1 and (size := self._mtu.next_probe()):  # larger datagrams would pay
+        if len(flight) > 1 and (size := self._mtu.next_probe()):  # larger datagrams would pay off
             flight += self._probe(size, pair, space, now)
         return flight
 
-    # connection.py:667. Confirmed connections have one packet space and, mostly, one path that is proven.
+    # Overrides aioquic's connection.py:667. A confirmed connection has one packet space and, mostly, one
+    # path.
     def get_timer(self) -> float | None:
         """Return when to call ``handle_timer``, as aioquic does."""
         armed = self._sending
@@ -155,24 +156,24 @@ class FastConnection(FastReceive):
         return timer
 
     def path_changed(self) -> None:
-        """Begin with small datagrams again: the new path may take less than the old one."""
+        """Return to small datagrams: the new path may carry less than the old one."""
         self._mtu.doubt()
         self._use_mtu()
 
-    # connection.py:3114
+    # Overrides aioquic's connection.py:3114.
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
         self._has_new_cids = True
 
-    # connection.py:2794
+    # Overrides aioquic's connection.py:2794.
     def _on_new_connection_id_delivery(
         self, delivery: QuicDeliveryState, connection_id: QuicConnectionId
     ) -> None:
         super()._on_new_connection_id_delivery(delivery, connection_id)
-        self._has_new_cids = True  # lost, perhaps
+        self._has_new_cids = True  # the frame may be lost
 
     def _probe(self, size: int, pair: Any, space: QuicPacketSpace, now: float) -> list[tuple[bytes, Any]]:
-        """Return a PING of ``size`` bytes; its loss says nothing about congestion (RFC 9000 section 14.4)."""
+        """Return a PING of ``size`` bytes; its loss is no sign of congestion (RFC 9000 section 14.4)."""
         number = self._packet_number
         self._packet_number += 1
         prefix = self._header_start(pair)
@@ -206,7 +207,8 @@ class FastConnection(FastReceive):
         capacity = self._max_datagram_size - overhead
         window = control.congestion_window - control.bytes_in_flight
         packets = pacer.packets_now(now)
-        plan: list[tuple[bytes, list[Piece], int]] = []  # frames, what they hold, the newest packet they ACK
+        # Frames, their stream data, the newest packet they ACK.
+        plan: list[tuple[bytes, list[Piece], int]] = []
         served: dict[Any, None] = {}
         is_end_left = False
         paced = 0
@@ -218,18 +220,18 @@ class FastConnection(FastReceive):
             if is_ack_due:
                 is_ack_due = False
                 if len(space.ack_queue) > 1 and self._packet_number % ACK_OF_ACK_EVERY == 0 and not serve:
-                    return super().datagrams_to_send(now)  # with a PING
+                    return super().datagrams_to_send(now)  # aioquic adds a PING
                 frames.append(self._ack(space, now))
                 room -= len(frames[0])
                 acks_up_to = space.largest_received_packet
             if paced < packets and window >= capacity + overhead:
                 while serve and room > FRAME_OVERHEAD_BYTES:
                     stream = serve[0]
-                    # A stream that is alone fills as many packets as may leave.
+                    # A single stream fills as many packets as may be sent.
                     is_alone = len(serve) == 1 and not frames
                     most = min(packets - paced, window // (capacity + overhead)) if is_alone else 1
                     cut = self._cut(stream, room, capacity, most)
-                    if not cut:  # flow control
+                    if not cut:  # blocked by flow control
                         serve.popleft()
                         continue
                     served[stream] = None
@@ -269,7 +271,7 @@ class FastConnection(FastReceive):
         if paced and not self._ack_eliciting_sent_since_receipt:
             self._be_idle_from(now)
             self._ack_eliciting_sent_since_receipt = True
-        if served and len(self._streams_queue) > 1:  # whoever was served goes to the end
+        if served and len(self._streams_queue) > 1:  # streams that were served go to the end
             waiting = [stream for stream in self._streams_queue if stream not in served]
             self._streams_queue = waiting + list(served)
         flight = self._seal(plan, prefix, keys, space, now)
@@ -280,7 +282,7 @@ class FastConnection(FastReceive):
     def _seal(
         self, plan: list[tuple[bytes, list[Piece], int]], prefix: bytes, keys: Any, space: Any, now: float
     ) -> list[tuple[bytes, Any]]:
-        """Make packets of the planned frames and keep what is to be known about them."""
+        """Encrypt the planned frames as packets, and record these as sent."""
         control = self._loss._cc
         is_model = type(control) is BandwidthModel
         encrypt, iv = keys.aead._aead.encrypt, keys.aead._iv
@@ -293,7 +295,8 @@ class FastConnection(FastReceive):
             header = prefix + (number & 0xFFFF).to_bytes(NUMBER_BYTES, "big")
             bodies.append(encrypt((iv ^ number).to_bytes(12, "big"), content, header))
             size = overhead + len(content)
-            # As QuicPacketRecovery.on_packet_sent, a flight at a time. Any: as good as aioquic's record.
+            # Like QuicPacketRecovery.on_packet_sent, for a whole flight. Any: has the interface of aioquic's
+            # record.
             sent: Any = SentPacket(number, now, size, pieces, space, acks_up_to)
             sent_packets[number] = sent
             number += 1
@@ -320,9 +323,9 @@ class FastConnection(FastReceive):
         return buffer.data
 
     def _cut(self, stream: Any, room: int, capacity: int, most: int) -> list[tuple[bytes, Piece]]:
-        """Take the next STREAM frames out of a stream, at most ``most``; none when flow control forbids any.
+        """Take the next STREAM frames out of a stream, at most ``most``; none if flow control forbids it.
 
-        The first has ``room`` bytes, the others ``capacity``.
+        The first one has ``room`` bytes, the others ``capacity``.
         """
         sender = stream.sender
         ranges = sender._pending._RangeSet__ranges
@@ -363,7 +366,7 @@ class FastConnection(FastReceive):
 def _protect(
     prefix: bytes, number: int, bodies: list[bytes], protection: Any, path: QuicNetworkPath
 ) -> list[tuple[bytes, Any]]:
-    """Put masked headers before the ``bodies``, whose packets have the numbers from ``number`` on."""
+    """Add protected headers to the encrypted ``bodies``, with packet numbers from ``number`` on."""
     sample = slice(4 - NUMBER_BYTES, 4 - NUMBER_BYTES + MASK_BYTES)
     masks = header_masks(protection, [body[sample] for body in bodies])
     first, cid = prefix[0], prefix[1:]

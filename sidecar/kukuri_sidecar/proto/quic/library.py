@@ -1,7 +1,7 @@
-"""What we rely on inside aioquic, in one place: the review list for every new release.
+"""aioquic's internals that we depend on: the review list for every new release.
 
-``changed_sources`` compares the functions we override (or whose effects we lean on) with the release that was
-reviewed. Tests run it; the import does not: it costs 12 ms, and a frozen program carries no sources.
+``changed_sources`` compares these functions with the release that was reviewed. Tests run it; the import does
+not, because it takes 12 ms and a frozen program contains no sources.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from typing import Any
 from aioquic import _crypto, tls
 from aioquic.quic import connection, crypto, packet_builder, recovery, stream
 
-# Overridden in bounded.py and rpk.py; the comment names what the override changes.
+# Overridden in bounded.py and rpk.py; each comment says what the override changes.
 _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._initialize": "6a41681e541c05d7",  # rpk: raw keys instead of X.509
     "QuicConnection._alpn_handler": "11a969d2855d2446",  # rpk: refuse a peer without extensions 19 and 20
-    "QuicConnection._handle_ack_frame": "a9cf2707aa0f99a5",  # bounded: notices that acknowledgements arrived
+    "QuicConnection._handle_ack_frame": "a9cf2707aa0f99a5",  # bounded: detects that acknowledgements arrived
     "QuicConnection._handle_crypto_frame": "e77f8695d9acaf8e",  # bounded: 64 KiB per epoch
-    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",  # bounded: answers at once
+    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",  # bounded: acknowledges at once
     "QuicConnection._handle_stream_frame": "8c79348a854e307d",  # bounded: 256 ranges
-    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # bounded: reset tokens outlive us
+    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # bounded: lasting reset tokens
     "QuicConnection._write_connection_limits": "02c42c5455ae1a31",  # bounded: credit follows consumption
     "QuicConnection._write_stream_limits": "398d4a898f7c580f",  # bounded: the same per stream
     "Context._set_peer_certificate": "beec9ba2af2e1e68",  # rpk
@@ -30,7 +30,7 @@ _OVERRIDDEN: dict[str, str] = {
     "Context._server_handle_certificate": "8300245453e1b8ee",  # rpk
 }
 
-# Not overridden, but their inside is part of a bound or of a decision of ours.
+# Not overridden, but our limits or decisions depend on how they work.
 _RELIED_ON: dict[str, str] = {
     "QuicConnection.close": "f24ea1b2912e68d7",
     "QuicConnection.datagrams_to_send": "f4eb22c8add260fe",
@@ -52,7 +52,7 @@ _RELIED_ON: dict[str, str] = {
     "Context.handle_message": "6a388255ca3f2fca",
 }
 
-# Stepped around by fast_receive.py, fast_send.py, fast_acks.py and pacing.py in the frequent case.
+# Bypassed by fast_receive.py, fast_send.py, fast_acks.py and pacing.py for frequent packets.
 _STEPPED_AROUND: dict[str, str] = {
     "QuicConnection.receive_datagram": "3c7f29826050cbfe",
     "QuicConnection._payload_received": "612b67759a96c701",
@@ -99,7 +99,7 @@ _CLASSES: tuple[type, ...] = (
 
 def source_digest(name: str) -> str:
     """Return 16 hex digits of the SHA-256 of ``Class.function``'s source; OSError in a frozen program."""
-    import inspect  # 10 ms, and only tests come here
+    import inspect  # takes 10 ms, and only tests call this
 
     class_name, function_name = name.split(".")
     owner = next(c for c in _CLASSES if c.__name__ == class_name)
@@ -108,13 +108,13 @@ def source_digest(name: str) -> str:
 
 
 def changed_sources() -> list[str]:
-    """Return the reviewed functions whose source is not the reviewed one; empty is good."""
+    """Return the functions whose source differs from the reviewed one; an empty list is good."""
     return [name for name, digest in REVIEWED.items() if source_digest(name) != digest]
 
 
 def silence_library_log() -> None:
-    """Switch off aioquic's logger: it writes several lines per packet, some with text that a peer chose.
+    """Disable aioquic's logger: it writes several lines per packet, some with text that a peer chose.
 
-    Cores are observed through effects (architecture.md section 12), so nothing is lost.
+    Nothing is lost, as the endpoint reports what happens by its events.
     """
     logging.getLogger("quic").disabled = True

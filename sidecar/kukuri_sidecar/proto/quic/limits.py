@@ -1,4 +1,4 @@
-"""Every number of the QUIC layer, with its parent. ``node`` builds one from the host's configuration."""
+"""Limits and timers of the QUIC layer. ``node`` builds a ``QuicLimits`` from the host's configuration."""
 
 from __future__ import annotations
 
@@ -10,49 +10,50 @@ MIB = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class QuicLimits:
-    """Bounds and timers of one endpoint. Letters are rows of trust.md section 2.4."""
+    """Limits and timers of one endpoint."""
 
     # Connections
-    max_connections: int = 50  # S1; more inbound ones are refused with CONNECTION_REFUSED
-    max_connections_per_ip: int = (
-        8  # D1, inbound; twice as many per IPv4 /24 and IPv6 /48; loopback is exempt
-    )
-    max_relayed: int = 25  # S1, inbound: half of the places are for those who come by themselves
-    max_dials: int = 16  # ours: 8 are wanted in parallel (trust.md section 2.6), the rest is slack
-    max_candidates: int = 32  # E3: 8 addresses from each of four sources, per dial
+    max_connections: int = 50  # more inbound connections are refused with CONNECTION_REFUSED
+    max_connections_per_ip: int = 8  # inbound; twice as many per IPv4 /24 and IPv6 /48; loopback is exempt
+    max_relayed: int = 25  # inbound through relays; half of the slots are left to direct connections
+    max_dials: int = 16  # dials at once; 8 are expected, the rest is slack
+    max_candidates: int = 32  # addresses per dial: 8 from each of four sources
 
     # Handshakes
-    max_half_open: int = 32  # D1; 70-80 KiB each
-    max_half_open_per_ip: int = 4  # D1; loopback is exempt
-    handshakes_per_s: float = 40.0  # D1: 8 % of a core
+    max_half_open: int = 32  # inbound handshakes in progress; 70-80 KiB each
+    max_half_open_per_ip: int = 4  # loopback is exempt
+    handshakes_per_s: float = 40.0  # 8 % of a CPU core
     handshake_burst: int = 80
-    handshakes_per_prefix_per_s: float = 4.0  # D1: IPv4 /24, IPv6 /48; loopback is exempt
+    handshakes_per_prefix_per_s: float = 4.0  # per IPv4 /24 and IPv6 /48; loopback is exempt
     handshake_prefix_burst: int = 8
-    retry_at_half_open: int = 8  # D1: from here on an Initial costs us one Retry and no state
+    # From this many on, an Initial is answered with a Retry, which needs no state.
+    retry_at_half_open: int = 8
     retry_at_initials_per_s: float = 20.0
-    handshake_deadline_s: float = 5.0  # D2, absolute
-    handshake_grace_s: float = 1.0  # ours: after it one that drags on gives way when all places are taken
-    dial_stall_s: float = 2.0  # ours: a candidate that answered and then went silent is dropped
+    handshake_deadline_s: float = 5.0  # absolute: packets of the peer do not extend it
+    handshake_grace_s: float = 1.0  # an older handshake is evicted when all slots are taken
+    dial_stall_s: float = 2.0  # a candidate address that answered and then went silent is dropped
 
-    # Life
-    idle_s: float = 30.0  # D2, as iroh: what we announce
-    dead_after_s: float = 15.0  # G23 and iroh's PATH_MAX_IDLE: three heartbeats without any answer
-    keep_alive_s: float = 5.0  # D2 and iroh's HEARTBEAT_INTERVAL, +- 20 %
-    ack_delay_s: float = 0.005  # performance.md section 3.2
-    lone_ack_s: float = 0.02  # ours: while packets are few; peers assume up to 25 ms
-    late_ack_s: float = 0.2  # ours: after `acknowledge_late`, if nothing travels the other way sooner
-    key_update_packets: int = 1 << 22  # O2: half of AES-GCM's confidentiality limit (RFC 9001 section 6.6)
+    # Established connections
+    idle_s: float = 30.0  # the idle timeout that we announce, as iroh
+    dead_after_s: float = 15.0  # as iroh's PATH_MAX_IDLE: three keep-alives without any answer
+    keep_alive_s: float = 5.0  # as iroh's HEARTBEAT_INTERVAL; with a jitter of 20 % either way
+    ack_delay_s: float = 0.005  # saves a quarter of the CPU time per message, compared with aioquic's 1 ms
+    lone_ack_s: float = 0.02  # ACK delay while few packets arrive; peers assume up to 25 ms
+    # ACK delay after ``acknowledge_late``, unless the ACK can travel with data sooner.
+    late_ack_s: float = 0.2
+    key_update_packets: int = 1 << 22  # half of AES-GCM's confidentiality limit (RFC 9001 section 6.6)
 
     # Memory
-    streams_uni: int = 128  # M2: opened by the peer
+    streams_uni: int = 128  # opened by the peer
     streams_bidi: int = 16
-    stream_window_bytes: int = 256 * KIB  # M1
-    connection_window_bytes: int = 512 * KIB  # M1; also the bound of all reassembly buffers together
-    max_stream_backlog_bytes: int = MIB  # M3: `send` refuses above; users are expected to stop far below
-    max_unread_streams: int = 1_024  # ours: finished streams whose data the user still holds
+    stream_window_bytes: int = 256 * KIB
+    connection_window_bytes: int = 512 * KIB  # also the limit for all reassembly buffers together
+    # ``send`` raises LimitReached above this; callers should stop far below.
+    max_stream_backlog_bytes: int = MIB
+    max_unread_streams: int = 1_024  # finished streams whose data the owner has not consumed yet
 
-    # Wire
-    max_datagram_bytes: int = 1_200  # RFC 9000 section 14.1: every path takes it
-    probed_datagram_bytes: int = 1_452  # path_mtu.py tries up to this, as iroh does
+    # Datagrams
+    max_datagram_bytes: int = 1_200  # RFC 9000 section 14.1: every path carries this
+    probed_datagram_bytes: int = 1_452  # the largest size that path_mtu.py probes, as iroh
     congestion_control: str = "bwmodel"  # congestion.py; "reno" and "cubic" are aioquic's
-    has_fast_paths: bool = True  # fast_receive.py, fast_send.py; False: every packet through aioquic
+    has_fast_paths: bool = True  # fast_receive.py, fast_send.py; False: aioquic handles every packet

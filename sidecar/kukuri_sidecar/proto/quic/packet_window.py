@@ -1,28 +1,28 @@
-"""Which packet numbers came lately: a bit for each, where aioquic keeps up to 16 KiB per connection."""
+"""Record of recent packet numbers, one bit each. aioquic's takes up to 16 KiB per connection."""
 
 from __future__ import annotations
 
 from aioquic.quic.recovery import MAX_ACK_RANGES
 
-WINDOW = 2 * MAX_ACK_RANGES  # as aioquic: who is older counts as received
+WINDOW = 2 * MAX_ACK_RANGES  # as aioquic: older packets count as received
 _ALL = (1 << WINDOW) - 1
 
 
 class PacketWindow:
-    """Speaks the interface of aioquic's QuicPacketNumberWindow."""
+    """Replaces aioquic's QuicPacketNumberWindow, with the same interface."""
 
     __slots__ = ("_bits", "_newest")
 
     def __init__(self) -> None:
         self._newest = -1
-        self._bits = 0  # the lowest is the newest packet's
+        self._bits = 0  # the lowest bit is the newest packet
 
     def add(self, packet_number: int) -> None:
-        """Note one packet."""
+        """Add one packet number."""
         self.add_run(packet_number, packet_number + 1)
 
     def add_run(self, begin: int, end: int) -> None:
-        """Note the packets ``begin`` to ``end - 1``, one at least."""
+        """Add the packet numbers ``begin`` to ``end - 1``, at least one."""
         ahead = end - 1 - self._newest
         if ahead > 0:
             self._newest = end - 1

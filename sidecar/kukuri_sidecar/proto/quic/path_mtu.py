@@ -1,38 +1,38 @@
-"""The largest datagram that a path takes, found by trying (RFC 9000 section 14.3, RFC 8899).
+"""Path MTU discovery: finds the largest datagram that a path carries (RFC 9000 section 14.3, RFC 8899).
 
-Every size is tried once: after the first failure the operating system may have learned the path's limit and
-cut our datagrams into fragments, which would look like success.
+Every size is probed once: after the first failure the operating system may have learned the path's limit and
+fragment our datagrams, which would look like success.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-# What common links leave of their 1,500, 1,420 (WireGuard) and 1,300 bytes, less 48 of IPv6 and UDP.
+# Common links carry 1,500, 1,420 (WireGuard) and 1,300 bytes, of which IPv6 and UDP take 48.
 PROBE_SIZES = (1_452, 1_372, 1_252)
-BLACK_HOLE_PROBES = 2  # ours: so many probe timeouts in a row, and the raised size is what we doubt first
+BLACK_HOLE_PROBES = 2  # after this many probe timeouts in a row, the larger size is taken for the cause
 
 
 class PathMtu:
-    """Decides which size to try; the owner sends the probe and tells what became of it."""
+    """Chooses the sizes to probe. The caller sends the probes and reports their results."""
 
     __slots__ = ("_is_waiting", "_sizes", "base", "size")
 
     def __init__(self, base: int, largest: int) -> None:
-        """Begin with ``base`` bytes, which every path takes; try nothing above ``largest``."""
+        """Begin with ``base`` bytes, which every path carries; probe nothing above ``largest``."""
         self.base = self.size = base
         self._sizes = [size for size in PROBE_SIZES if base < size <= largest]
         self._is_waiting = False
 
     def next_probe(self) -> int | None:
-        """Return the size to try now, once; then call ``probed``."""
+        """Return the next size to probe, if any. Report its result by ``probed``."""
         if self._is_waiting or not self._sizes:
             return None
         self._is_waiting = True
         return self._sizes.pop(0)
 
     def probed(self, size: int, *, arrived: bool) -> None:
-        """Take the fate of a probe; what it says after a ``doubt`` is old."""
+        """Handle the result of a probe; it is ignored after a ``doubt``."""
         if not self._is_waiting:
             return
         self._is_waiting = False
@@ -41,12 +41,12 @@ class PathMtu:
             self._sizes.clear()
 
     def doubt(self) -> None:
-        """Go back to what every path takes, for good: the path changed, or swallows what is larger."""
+        """Return to the base size for good: the path has changed or drops larger datagrams."""
         self.size = self.base
         self._sizes.clear()
         self._is_waiting = False
 
     @property
     def black_hole_at(self) -> float:
-        """Return how many probe timeouts in a row cast doubt on ``size``."""
+        """Number of probe timeouts in a row that cast doubt on ``size``."""
         return BLACK_HOLE_PROBES if self.size > self.base else inf

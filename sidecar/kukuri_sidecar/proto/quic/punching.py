@@ -1,13 +1,13 @@
-"""When two peers behind routers write to each other, so that both routers let the other one in.
+"""Coordinated UDP hole punching for two peers behind NATs.
 
-    who dialled                                who was dialled
-      Ask(n) ---------------- relay ----------------> asked(n)     from here on it pings our addresses
+    dialling side                              dialled side
+      Ask(n) ---------------- relay ----------------> asked(n)     starts to ping our addresses
       answered(n) <---------- relay ---------------- Answer(n)
-      Ping ------------------------------------------>             its router knows us already
+      Ping ------------------------------------------>             its NAT already lets us in
 
-Routers let in who was written to from the same port. Whose router takes another port for everybody can meet
-those only whose router lets everybody in, or who have none. Sans-IO: one object per connection, which neither
-sends nor knows what an address is worth.
+A NAT lets in packets from an address that was written to from the same port. A peer whose NAT maps another
+port for each destination can only meet peers whose NAT lets everything in, or that have none. Sans-IO: one
+object per connection, which neither sends packets nor judges addresses.
 """
 
 from __future__ import annotations
@@ -20,34 +20,37 @@ from typing import TypeAlias
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
 
-PINGS_AT_S = (0.0, 0.1, 0.3)  # ours: a lost one, and one that came before the other router was ready
-ASK_AGAIN_S = 0.5  # ours: a question or its answer is lost
+PINGS_AT_S = (0.0, 0.1, 0.3)  # repeated, because a ping may get lost or arrive before the other NAT is ready
+ASK_AGAIN_S = 0.5  # the request or its answer was lost
 MAX_ASKS = 3
-MAX_UNANSWERED = 3  # ours: attempts until we take the peer for a plain iroh node
+MAX_UNANSWERED = 3  # attempts before we take the peer for a plain iroh node, which never answers
 MAX_NUMBER = 0xFFFF
-ASKED_PER_S, ASKED_BURST = 0.5, 4  # ours: a peer must not make us ping all the time
+ASKED_PER_S, ASKED_BURST = 0.5, 4  # limits how often a peer can make us ping
 
 
 @dataclass(frozen=True, slots=True)
 class Say:
-    """Tell the peer our addresses, by the connection that there is."""
+    """Effect: tell the peer our addresses over the existing connection."""
 
     number: int
     is_answer: bool
 
 
 @dataclass(frozen=True, slots=True)
-class Ping:
-    """Write to each of these addresses, and expect the peer from any other: perhaps nobody knows its own."""
+class PunchPing:
+    """Effect: ping these addresses, and accept the peer from any other, as it may not know its own."""
 
     addresses: tuple[SocketAddr, ...]
 
 
-Step: TypeAlias = Say | Ping
+Step: TypeAlias = Say | PunchPing
 
 
 class Punching:
-    """All attempts of one connection. Steps are to be taken at once, in order."""
+    """All hole punching attempts of one connection.
+
+    The caller must take the returned steps at once, in order.
+    """
 
     __slots__ = (
         "_addresses",
@@ -62,7 +65,7 @@ class Punching:
     )
 
     def __init__(self) -> None:
-        self.is_mutual = False  # the peer takes part
+        self.is_mutual = False  # the peer supports hole punching
         self._asked = TokenBucket(ASKED_PER_S, ASKED_BURST)
         self._number = 0
         self._asks = self._pings = 0
@@ -71,7 +74,7 @@ class Punching:
         self._addresses: tuple[SocketAddr, ...] = ()
 
     def begin(self, now: float) -> list[Step]:
-        """Ask the peer where it is; nothing when it never answers."""
+        """Ask the peer for its addresses; return no steps if it never answers such requests."""
         if self._unanswered >= MAX_UNANSWERED:
             return []
         self._unanswered += 1
@@ -81,20 +84,20 @@ class Punching:
         return self._ask(now)
 
     def may_be_asked(self, now: float) -> bool:
-        """Say whether the peer may ask once more, and count it."""
+        """Count a request of the peer; return whether the rate limit allows it."""
         return self._asked.take(now)
 
     def asked(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
-        """The peer is at these addresses, and wants to know where we are."""
+        """Handle a request of the peer, which is at ``addresses``: send it ours and start pinging."""
         self.is_mutual = True
         answer = Say(number, is_answer=True)
-        if number == self._number:  # our answer was lost
+        if number == self._number:  # a repeated request: our answer was lost
             return [answer]
         self._number = number
         return [answer, *self._begin_pings(addresses, now)]
 
     def answered(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
-        """The peer is at these addresses, and pings ours already."""
+        """Handle the answer of the peer, which is at ``addresses`` and already pings ours."""
         if number != self._number or self._ask_at == inf:
             return []
         self.is_mutual = True
@@ -103,11 +106,11 @@ class Punching:
         return self._begin_pings(addresses, now)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run."""
+        """Return when ``on_deadline`` must run."""
         return min(self._ask_at, self._ping_at)
 
     def on_deadline(self, now: float) -> list[Step]:
-        """Let time pass up to ``now``."""
+        """Return the steps that are due by ``now``."""
         steps = self._ask(now) if now >= self._ask_at else []
         return steps + (self._ping(now) if now >= self._ping_at else [])
 
@@ -127,4 +130,4 @@ class Punching:
         self._pings += 1
         is_last = self._pings == len(PINGS_AT_S)
         self._ping_at = inf if is_last else now + PINGS_AT_S[self._pings] - PINGS_AT_S[self._pings - 1]
-        return [Ping(self._addresses)]
+        return [PunchPing(self._addresses)]

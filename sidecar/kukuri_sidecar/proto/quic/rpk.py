@@ -1,9 +1,9 @@
-"""Raw public keys in TLS 1.3 (RFC 7250), both ways, Ed25519 only, on aioquic's TLS engine. Fails closed.
+"""Raw public keys in TLS 1.3 (RFC 7250), both ways, Ed25519 only, on aioquic's TLS engine.
 
-An endpoint's "certificate" is the 44-byte SubjectPublicKeyInfo of its Ed25519 key, announced by extensions 19
-and 20 (iroh-wire.md section 1.1). aioquic knows X.509 only, but of our certificate it calls ``public_bytes``
-and of the peer's ``public_key``; so a small object stands in for both, and path validation is off because the
-key itself is the identity.
+An endpoint's "certificate" is the 44-byte SubjectPublicKeyInfo of its Ed25519 key. Extensions 19 and 20
+negotiate this type for both sides, as iroh requires. aioquic supports X.509 only, but all it uses is
+``public_bytes`` of our certificate and ``public_key`` of the peer's, so a small object replaces both. Path
+validation is off because the key itself is the identity. Anything unexpected ends the handshake.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ SPKI_PREFIX = bytes.fromhex(
     "302a300506032b6570032100"
 )  # RFC 8410: SEQUENCE { Ed25519 }, BIT STRING of 32 bytes
 SPKI_BYTES = len(SPKI_PREFIX) + 32
-VERIFY_NONE = 0  # ssl.CERT_NONE; the layer rules keep ``ssl`` out of here
-MAX_DATAGRAM_FRAME_BYTES = 65_535  # what iroh announces; we receive and drop DATAGRAM frames
+VERIFY_NONE = 0  # ssl.CERT_NONE; the import rules forbid ``ssl`` in this layer
+MAX_DATAGRAM_FRAME_BYTES = 65_535  # as iroh announces; we drop frames that are longer than ``MAX_NOTE_BYTES``
 
 
 class _CertificateRequired(tls.Alert):
@@ -40,7 +40,7 @@ class _CertificateRequired(tls.Alert):
 
 
 class RawPublicKey:
-    """Stands where aioquic expects an ``x509.Certificate``."""
+    """Replaces the ``x509.Certificate`` that aioquic expects."""
 
     __slots__ = ("_key", "endpoint_id")
 
@@ -50,9 +50,10 @@ class RawPublicKey:
 
     @classmethod
     def from_spki(cls, der: bytes) -> RawPublicKey:
-        """Parse the one allowed encoding; raises a TLS alert for anything else.
+        """Parse the only allowed encoding; raise a TLS alert for anything else.
 
-        Low-order points are refused too: anybody can sign for them (iroh: ``verify_strict``).
+        Low-order points are refused too, because anyone can forge signatures for them (iroh:
+        ``verify_strict``).
         """
         if len(der) != SPKI_BYTES or not der.startswith(SPKI_PREFIX):
             raise tls.AlertUnsupportedCertificate("not an Ed25519 SubjectPublicKeyInfo")
@@ -62,33 +63,33 @@ class RawPublicKey:
         return cls(endpoint_id)
 
     def public_bytes(self, _encoding: object) -> bytes:
-        """Return the SubjectPublicKeyInfo, whatever encoding is asked for (aioquic asks for DER)."""
+        """Return the SubjectPublicKeyInfo; ``_encoding`` is ignored (aioquic asks for DER)."""
         return SPKI_PREFIX + self.endpoint_id
 
     def public_key(self) -> Ed25519PublicKey:
-        """Return the key that CertificateVerify must be checked with."""
+        """Return the key that verifies the peer's CertificateVerify."""
         return self._key
 
 
 _LASTING = (
     *("state", "alpn_negotiated", "found_peer", "_peer_certificate"),
-    *("_receive_buffer", "new_session_ticket_cb"),  # of tls.Context.handle_message
+    *("_receive_buffer", "new_session_ticket_cb"),  # needed by tls.Context.handle_message
 )
 
 
 class RawKeyContext(tls.Context):
     """aioquic's TLS state machine, restricted to raw Ed25519 keys in both directions.
 
-    Made by ``upgrade`` from the context that QuicConnection built, so that we depend on no constructor.
+    Created by ``upgrade`` from the context that QuicConnection built, so that we depend on no constructor.
     """
 
     _expected_peer: EndpointId | None
     found_peer: EndpointId | None
-    """What the peer presented, before it proved anything; for error messages."""
+    """The key that the peer presented, not yet proven; for error messages."""
 
     @classmethod
     def upgrade(cls, context: tls.Context, expected_peer: EndpointId | None) -> RawKeyContext:
-        """Turn a fresh ``context`` into ours. ``expected_peer`` is the dialled id, None for a server."""
+        """Turn a new ``context`` into a RawKeyContext. For a server ``expected_peer`` is None."""
         context.__class__ = cls
         ours = cast("RawKeyContext", context)
         ours._expected_peer = expected_peer
@@ -107,18 +108,18 @@ class RawKeyContext(tls.Context):
         return ours
 
     def end_handshake(self) -> None:
-        """Forget everything but who the peer is, and how to read the tickets that servers may still send."""
+        """Free everything but the peer's identity and what it takes to read late session tickets."""
         self.__dict__ = {name: vars(self)[name] for name in _LASTING}
 
     @property
     def proven_peer(self) -> EndpointId | None:
-        """The id whose key signed the handshake; None until the peer's Finished was accepted."""
+        """The id whose key signed the handshake; None until the peer's Finished is accepted."""
         done = self.state in (tls.State.CLIENT_POST_HANDSHAKE, tls.State.SERVER_POST_HANDSHAKE)
         certificate: object = self._peer_certificate
         return certificate.endpoint_id if done and isinstance(certificate, RawPublicKey) else None
 
     def require_raw_keys(self) -> None:
-        """Raise an alert unless the peer's hello speaks raw keys for both sides; for the ALPN callback."""
+        """Raise an alert unless the peer's hello offers raw keys both ways; called by the ALPN callback."""
         seen = dict(self.received_extensions or [])
         for extension in (EXT_CLIENT_CERTIFICATE_TYPE, EXT_SERVER_CERTIFICATE_TYPE):
             value = seen.get(extension, b"")
@@ -129,7 +130,7 @@ class RawKeyContext(tls.Context):
             if not speaks:
                 raise tls.AlertUnsupportedCertificate("peer does not use raw public keys")
 
-    # tls.py:2244: parses X.509 there.
+    # Overrides aioquic's tls.py:2244, which parses X.509.
     def _set_peer_certificate(self, certificate: tls.Certificate) -> None:
         if len(certificate.certificates) != 1:
             raise tls.AlertBadCertificate("exactly one raw public key expected")
@@ -137,15 +138,15 @@ class RawKeyContext(tls.Context):
         self.found_peer = peer.endpoint_id
         if self._expected_peer is not None and peer.endpoint_id != self._expected_peer:
             raise tls.AlertBadCertificate("peer has another EndpointId than the one dialled")
-        self._peer_certificate = cast("Any", peer)  # Any: all that is used of an x509.Certificate
+        self._peer_certificate = cast("Any", peer)  # Any: replaces an x509.Certificate
 
-    # tls.py:1791: a server that asks for no key would leave us anonymous, and its peer list wrong.
+    # Overrides aioquic's tls.py:1791: a server that does not request our key would not learn our id.
     def _client_handle_certificate(self, input_buf: Buffer) -> None:
         if self._certificate_request is None:
             raise tls.AlertUnexpectedMessage("server did not ask for our raw public key")
         super()._client_handle_certificate(input_buf)
 
-    # tls.py:2166: goes on without client authentication when the list is empty.
+    # Overrides aioquic's tls.py:2166, which continues without client authentication if the list is empty.
     def _server_handle_certificate(self, input_buf: Buffer) -> None:
         super()._server_handle_certificate(input_buf)
         if self._peer_certificate is None:
@@ -155,10 +156,10 @@ class RawKeyContext(tls.Context):
 def configuration(
     secret: SecretKey, alpns: list[str], limits: QuicLimits, *, is_client: bool
 ) -> QuicConfiguration:
-    """Return what a QuicConnection of this endpoint needs. No SNI, no tickets, no 0-RTT, version 1 only.
+    """Return aioquic's configuration for this endpoint: version 1 only, no SNI, no tickets, no 0-RTT.
 
-    Version 1 only is a must: on an upgrade to version 2 aioquic rebuilds ``handshake_extensions`` and would
-    drop ours (connection.py:1380).
+    Version 2 must stay disabled: on an upgrade aioquic rebuilds ``handshake_extensions`` and would drop ours
+    (connection.py:1380).
     """
     return QuicConfiguration(
         is_client=is_client,
@@ -168,7 +169,7 @@ def configuration(
         verify_mode=VERIFY_NONE,
         server_name=None,
         supported_versions=[QuicProtocolVersion.VERSION_1],
-        # AES-128 first: the hash and key schedule are cheaper, the packets cost the same.
+        # AES-128 first: its hash and key schedule are cheaper; encrypting packets costs the same.
         cipher_suites=[
             tls.CipherSuite.AES_128_GCM_SHA256,
             tls.CipherSuite.AES_256_GCM_SHA384,

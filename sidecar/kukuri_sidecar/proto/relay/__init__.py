@@ -1,4 +1,4 @@
-"""Both ends of iroh's relay protocol: who may come in, whose datagrams go where, who is still there.
+"""Client and server of iroh's relay protocol: authentication, forwarding of datagrams, keep-alive.
 
-Knows whole messages; knows no WebSocket and no URL. Spec: iroh-wire.md section 4.
+It works on whole messages; the WebSocket below them is the driver's. Source: iroh-relay 1.4.1 src/protos.
 """

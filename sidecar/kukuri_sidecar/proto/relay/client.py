@@ -1,9 +1,9 @@
-"""One connection to a relay, from the opened WebSocket to its end.
+"""Client side of one relay connection, from the open WebSocket to its end.
 
-    PROVING --> SERVED --> (the driver ends it)
+    authenticating --> served --> (the driver ends it)
 
-Call ``receive`` with each message, ``on_deadline`` when ``now >= deadline()``. A raised ``RelayEnded`` is the
-end: close the WebSocket; ``pause_s`` says when to come back.
+Call ``receive`` with each message and ``on_deadline`` when ``now >= deadline()``. On ``RelayEnded``, close
+the WebSocket and reconnect after ``pause_s``.
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
-HANDSHAKE_S = 10.0  # iroh-relay: a client's connect time-out
-PING_S = 15.0  # iroh-relay: both sides' interval
-PONG_S = 5.0  # iroh-relay: how long one waits for the answer
-RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # iroh-relay: between two connections
-MAX_RESTART_S = 60.0  # ours: a relay may ask for patience, not for silence
+HANDSHAKE_S = 10.0  # iroh-relay: connect timeout of a client
+PING_S = 15.0  # iroh-relay: ping interval of both sides
+PONG_S = 5.0  # iroh-relay: timeout of a ping
+RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # iroh-relay: backoff between two connections
+MAX_RESTART_S = 60.0  # our limit on the pause that a restarting relay can ask for
 
 
 class RelayEnded(Exception):
-    """The relay refused us or fell silent. Never leaves the driver."""
+    """The relay refused us or stopped answering. The driver must catch this."""
 
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """A peer's datagrams came through the relay."""
+    """Datagrams of a peer came through the relay."""
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
@@ -38,19 +38,19 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """The relay knows us: from now on it takes and brings datagrams."""
+    """The relay accepted us: from now on it forwards datagrams."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """A ping came back; ``latency_s`` is the whole round trip."""
+    """A pong arrived. ``latency_s`` is the round-trip time."""
 
     latency_s: float
 
 
 @dataclass(frozen=True, slots=True)
 class Troubled:
-    """The relay tells of trouble in words for a log; None when it is over."""
+    """The relay reports a problem, as text for a log; None when it is solved."""
 
     problem: str | None
 
@@ -60,7 +60,7 @@ Effect = bytes | Received | Served | Answered | Troubled
 
 
 class RelayClient:
-    """Sans-IO."""
+    """The sans-IO state machine of one connection."""
 
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
@@ -68,16 +68,16 @@ class RelayClient:
         self._secret = secret
         self._rng = rng
         self._due = now + HANDSHAKE_S
-        self._ping: bytes | None = None  # under way
+        self._ping: bytes | None = None  # the ping in flight
         self._pinged_at = now
         self._restart_s: float | None = None
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` wants to run."""
+        """Return when ``on_deadline`` must run."""
         return self._due
 
     def receive(self, message: bytes, now: float) -> list[Effect]:
-        """Take one message. RelayEnded when the relay refuses us; what nobody can read is counted."""
+        """Process one message. Raises RelayEnded if the relay refuses us. Invalid messages are counted."""
         try:
             frame = wire.decode(message)
         except DecodeError:
@@ -88,9 +88,9 @@ class RelayClient:
         match frame:
             case wire.Datagrams():
                 return [Received(frame.peer, frame.datagrams)]
-            case wire.Ping():
+            case wire.RelayPing():
                 return [wire.encode_pong(frame.data)]
-            case wire.Pong():
+            case wire.RelayPong():
                 if frame.data != self._ping:
                     return []
                 self._ping, self._due = None, now + PING_S
@@ -101,10 +101,10 @@ class RelayClient:
                 return [Troubled(frame.problem or None)]
             case wire.Status():
                 return [Troubled(None if frame is wire.Status.HEALTHY else frame.name.lower())]
-        return []  # somebody has gone: QUIC finds out, or has said so
+        return []  # a peer has left the relay: QUIC notices that itself
 
     def on_deadline(self, now: float) -> list[Effect]:
-        """Let time pass; RelayEnded when the relay is silent."""
+        """Send the next ping. Raises RelayEnded if the relay did not answer in time."""
         if not self.is_served:
             raise RelayEnded("no handshake in time")
         if self._ping is not None:
@@ -112,7 +112,7 @@ class RelayClient:
         return [self._new_ping(now)]
 
     def pause_s(self, failures: int) -> float:
-        """Return how long to stay away after ``failures`` connections in a row that did not serve us."""
+        """Return how long to wait before reconnecting, after ``failures`` failed connections in a row."""
         if self._restart_s is not None:
             return self._restart_s + RETRY_MIN_S * self._rng.random()
         return retry_pause_s(failures, self._rng)
@@ -135,5 +135,5 @@ class RelayClient:
 
 
 def retry_pause_s(failures: int, rng: Rng) -> float:
-    """Return how long to wait after ``failures`` (>= 1) connections in a row that came to nothing."""
+    """Return how long to wait after ``failures`` (>= 1) failed connections in a row."""
     return backoff(failures, rng, least_s=RETRY_MIN_S, most_s=RETRY_MAX_S)

@@ -1,7 +1,8 @@
-"""A relay's table: who proved which id, and where a datagram goes.
+"""Server side of the relay protocol: authenticates clients and forwards their datagrams.
 
-The newest connection of an id gets its datagrams; older ones wait for its end, as upstream does. The driver
-calls ``opened``, ``receive`` and ``closed`` for each connection, which it names as it likes.
+If several connections have the same endpoint id, the newest one gets the datagrams, and an older one takes
+over when it closes, as in iroh-relay. The driver calls ``opened``, ``receive`` and ``closed`` for each
+connection, which it identifies by any hashable value.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-MAX_PARTNERS = 1_024  # ours: of one client, to be told when it leaves; the oldest is forgotten
+MAX_PARTNERS = 1_024  # our limit: peers of one client that learn when it leaves; the oldest is evicted
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """A message for a connection. Datagrams may be dropped when it is slow."""
+    """Send a message on a connection. Datagrams may be dropped if the connection is slow."""
 
     to: Hashable
     message: bytes
@@ -30,7 +31,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Close:
-    """End a connection, after what was sent to it before."""
+    """Close a connection after everything was sent."""
 
     connection: Hashable
 
@@ -46,7 +47,7 @@ class _Client:
 
 
 class RelayTable:
-    """Sans-IO."""
+    """The sans-IO state of all connections."""
 
     def __init__(self, rng: Rng, max_clients: int) -> None:
         self.forwarded = 0
@@ -54,18 +55,18 @@ class RelayTable:
         self._rng = rng
         self._max_clients = max_clients
         self._clients: dict[Hashable, _Client] = {}
-        self._by_id: dict[EndpointId, list[Hashable]] = {}  # the newest last
+        self._by_id: dict[EndpointId, list[Hashable]] = {}  # newest connection last
 
     def __len__(self) -> int:
         return len(self._clients)
 
     def is_served(self, connection: Hashable) -> bool:
-        """Say whether the connection has proved an id."""
+        """Say whether the client is authenticated."""
         client = self._clients.get(connection)
         return client is not None and client.endpoint_id is not None
 
     def opened(self, connection: Hashable) -> list[Effect]:
-        """Greet a connection, or turn it away when there are enough."""
+        """Send a challenge to a new connection, or refuse it if the relay is full."""
         if len(self._clients) >= self._max_clients:
             return [Send(connection, wire.encode_denied("the relay is full")), Close(connection)]
         challenge = self._rng.getrandbits(8 * wire.CHALLENGE_BYTES).to_bytes(wire.CHALLENGE_BYTES, "big")
@@ -73,7 +74,7 @@ class RelayTable:
         return [Send(connection, wire.encode_challenge(challenge))]
 
     def receive(self, connection: Hashable, message: bytes) -> list[Effect]:
-        """Take one message; whoever breaks the rules is sent away."""
+        """Process one message. A client that violates the protocol is disconnected."""
         client = self._clients.get(connection)
         if client is None:
             return []
@@ -85,10 +86,13 @@ class RelayTable:
             frame = wire.decode(message)
         except DecodeError:
             return [Close(connection)]
-        return [Send(connection, wire.encode_pong(frame.data))] if isinstance(frame, wire.Ping) else []
+        return [Send(connection, wire.encode_pong(frame.data))] if isinstance(frame, wire.RelayPing) else []
 
     def closed(self, connection: Hashable) -> list[Effect]:
-        """Forget a connection: an older one of the same id takes over, or its partners are told."""
+        """Remove a connection.
+
+        An older connection of the same id takes over. If there is none, the peers of this client are told.
+        """
         client = self._clients.pop(connection, None)
         if client is None or client.endpoint_id is None:
             return []

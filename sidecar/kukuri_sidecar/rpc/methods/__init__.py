@@ -1,7 +1,7 @@
-"""The methods of the contract, a module for each section of api.md: what is sent, answered and done.
+"""The JSON-RPC methods with their params and results, one module for each group.
 
-Every docstring of a method is public documentation: ``rpc.schema`` copies it. Before the first answer only
-those methods are imported that are served before ``initialize``; the others come with the node.
+A method's docstring is public documentation, which ``rpc.schema`` copies. Before the first answer only those
+methods are imported that are served before ``initialize``; the others are loaded with the node.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class _NotLoaded:
-    """Stands for a method that needs the node; nobody gets here unrefused before ``load`` has run."""
+    """Stands for a method that needs the node; until ``load`` has run, requests for it are refused."""
 
     early = is_plain = False
 
@@ -66,7 +66,7 @@ METHODS: dict[str, Handler] = {**_EARLY, **dict.fromkeys(_LATE, _NotLoaded())}
 
 @cache
 def contract() -> dict[str, Method]:
-    """Import and return all methods, in the order in which the reference shows them."""
+    """Import and return all methods, in the order of the reference."""
     from kukuri_sidecar.rpc.methods import (
         configuration,
         discovery,
@@ -106,5 +106,5 @@ def contract() -> dict[str, Method]:
 
 
 def load() -> None:
-    """Make every method callable; takes a few milliseconds, so beside the loop."""
+    """Make every method callable. This takes a few milliseconds: call it in a thread."""
     METHODS.update(contract())

@@ -1,4 +1,4 @@
-"""The configuration in force, and changes of it: api.md 4.2."""
+"""Methods to read and change the configuration."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Meta
 
 from kukuri_sidecar.errors import EnvLocked, InvalidConfig, StorageError
-from kukuri_sidecar.rpc.forms import ConfigOrigin, Params, Result
+from kukuri_sidecar.rpc.common_types import ConfigOrigin, Params, Result
 from kukuri_sidecar.rpc.methods.values import literal
 from kukuri_sidecar.rpc.registry import Call, rpc
 
@@ -18,13 +18,27 @@ class ConfigGetResult(Result):
 
     config: Annotated[
         dict[str, Any],  # Any: JSON, what node.config holds; its schema is config.schema.json
-        Meta(description="Every field, as in `config.schema.json`."),
+        Meta(
+            description="Every configuration field with its value in force, nested as in "
+            "`config.schema.json`."
+        ),
     ]
     origins: Annotated[
         dict[str, ConfigOrigin],
-        Meta(description="By dotted field: the layer that set it; the rest: defaults."),
+        Meta(
+            description="The layer that set each value, by dotted field name such as `dht.mode`: `bundle` "
+            "(file given by `--config`), `user` (`config.json` in the profile), `host` (`initialize` and "
+            "`config.set`) or `env` (environment variable). Fields that are not listed have their "
+            "default."
+        ),
     ]
-    locked: Annotated[list[str], Meta(description="Dotted fields fixed by the environment.")]
+    locked: Annotated[
+        list[str],
+        Meta(
+            description="Dotted names of the fields that an environment variable fixes; `config.set` cannot "
+            "change them."
+        ),
+    ]
 
 
 class ConfigSetParams(Params):
@@ -32,22 +46,41 @@ class ConfigSetParams(Params):
 
     patch: Annotated[
         dict[str, Any],  # Any: as in `initialize`
-        Meta(description="Partial configuration; null takes our value away, so that the lower layer shows."),
+        Meta(
+            description="The fields to change, nested as in `initialize`. `null` removes the application's "
+            "own value, so that the value of the next lower layer or the default applies."
+        ),
     ]
-    persist: Annotated[bool, Meta(description="Also write it into the profile's `config.json`.")] = False
-    dry_run: Annotated[bool, Meta(description="Only say what would change.")] = False
+    persist: Annotated[
+        bool,
+        Meta(
+            description="true: also write the change to `config.json` in the profile, so that it survives a "
+            "restart."
+        ),
+    ] = False
+    dry_run: Annotated[
+        bool, Meta(description="true: validate the patch and report what would change, but change nothing.")
+    ] = False
 
 
 class ConfigSetResult(Result):
-    """The change is in force."""
+    """What the patch has changed or, with `dry_run`, would change."""
 
-    changed: Annotated[list[str], Meta(description="Dotted fields whose value in force is another now.")]
-    persisted: Annotated[bool, Meta(description="The profile keeps it; never with `ephemeral`.")]
+    changed: Annotated[
+        list[str], Meta(description="Dotted names of the fields whose value in force is different now.")
+    ]
+    persisted: Annotated[
+        bool,
+        Meta(
+            description="true: the change was written to the profile. Always false with `dry_run` and for an "
+            "`ephemeral` node, which has no profile."
+        ),
+    ]
 
 
 @rpc("config.get")
 def config_get(call: Call) -> ConfigGetResult:
-    """Return the configuration in force, which layer each value comes from, and what is locked."""
+    """Return the configuration in force, where each value comes from, and which fields are locked."""
     effective = call.server.node.settings.effective
     return ConfigGetResult(
         config=msgspec.to_builtins(effective.config),
@@ -58,11 +91,15 @@ def config_get(call: Call) -> ConfigGetResult:
 
 @rpc("config.set", errors=(InvalidConfig, EnvLocked, StorageError))
 async def config_set(call: Call, params: ConfigSetParams) -> ConfigSetResult:
-    """Change the running configuration, atomically and without restart.
+    """Change the configuration of the running node, without a restart.
 
-    One invalid entry rejects the whole patch and changes nothing. New bootstrap peers are dialled at once and
-    extend live topics. Who had dialled us is told goodbye when `net.bind_v4` or `net.bind_v6` changes, for
-    only the side that dialled can move. In a patch null takes a value away; `"off"` switches a family off.
+    The patch is applied as a whole: if one value is invalid or locked, nothing changes. New entries in
+    `bootstrap_peers` are dialled at once and used by all joined topics.
+
+    `null` removes a value. To switch off an address family, set `net.bind_v4` or `net.bind_v6` to `"off"`.
+    When one of these two fields changes, connections that peers have opened to this node are closed, because
+    in QUIC only the side that opened a connection can move it to another address; connections that this node
+    has opened continue.
     """
     configured = await call.server.configure(params.patch, persist=params.persist, dry_run=params.dry_run)
     return ConfigSetResult(changed=list(configured.changed), persisted=configured.is_persisted)

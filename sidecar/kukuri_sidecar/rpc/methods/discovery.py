@@ -1,4 +1,4 @@
-"""Find others, be found, and what that discloses: api.md 4.4."""
+"""Methods to find endpoints, to publish our record, and to describe what that discloses."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 from msgspec import Meta
 
 from kukuri_sidecar.errors import NoAddresses, Offline
-from kukuri_sidecar.rpc.forms import (
+from kukuri_sidecar.rpc.common_types import (
     MAX_TIMEOUT_MS,
     EndpointIdHex,
     EndpointIdText,
@@ -29,35 +29,53 @@ if TYPE_CHECKING:
 class DiscoveryResolveParams(Params):
     """Params of `discovery.resolve`."""
 
-    endpoint_id: EndpointIdText
+    endpoint_id: Annotated[
+        EndpointIdText,
+        Meta(
+            description="The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be "
+            "called `node_id`."
+        ),
+    ]
     sources: Annotated[
         Annotated[list[Source], Meta(min_length=1, max_length=8)] | None,
-        Meta(description="Whom to ask; null: all that are enabled."),
+        Meta(
+            description="Where to search: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays over HTTPS), "
+            "`local` (local network), `provider` (providers registered by the application). null: all "
+            "sources that are enabled."
+        ),
     ] = None
-    timeout_ms: Annotated[int, Meta(ge=1, le=MAX_TIMEOUT_MS, description="For all sources together.")] = (
-        10_000
-    )
+    timeout_ms: Annotated[
+        int, Meta(ge=1, le=MAX_TIMEOUT_MS, description="Time limit of the whole search, in milliseconds.")
+    ] = 10_000
     until: Annotated[
-        Literal["first", "all"], Meta(description="Stop at the first find, or when all sources are through.")
+        Literal["first", "all"],
+        Meta(
+            description="`first`: return as soon as one source has found the endpoint. `all`: wait until "
+            "every source has finished."
+        ),
     ] = "first"
 
 
 class ResolvedAddress(Result):
-    """An address that was found."""
+    """One address at which the endpoint may be reachable."""
 
     address: Annotated[str, Meta(description="`host:port`, IPv6 in brackets.")]
-    sources: Annotated[list[Source], Meta(description="Who named it.")]
+    sources: Annotated[list[Source], Meta(description="The sources that reported this address.")]
 
 
 class DiscoveryResolveResult(Result):
-    """What the sources say of the endpoint; only its identity is certain, and only once it is connected."""
+    """What the sources report about the endpoint. Nothing proves that it is reachable there until a
+    connection succeeds.
+    """
 
-    endpoint_id: EndpointIdHex
-    addresses: Annotated[list[ResolvedAddress], Meta(description="Where it may be dialled.")]
-    relay_urls: Annotated[list[str], Meta(description="Relays it may be dialled through.")]
-    latency_ms: Annotated[dict[str, int], Meta(description="By source: when its first find came.")]
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The endpoint that was searched for.")]
+    addresses: Annotated[
+        list[ResolvedAddress], Meta(description="Addresses at which it may be dialled directly.")
+    ]
+    relay_urls: Annotated[list[str], Meta(description="URLs of the relays through which it may be dialled.")]
+    latency_ms: Annotated[dict[str, int], Meta(description="By source: milliseconds until its first result.")]
     source_errors: Annotated[
-        dict[str, str], Meta(description="By source: error kind of those that found nothing.")
+        dict[str, str], Meta(description="By source: the error kind, if it failed or found nothing.")
     ]
 
 
@@ -65,68 +83,112 @@ class DiscoveryPublishParams(Params):
     """Params of `discovery.publish`."""
 
     sinks: Annotated[
-        Annotated[list[Sink], Meta(max_length=8)] | None, Meta(description="Where; null: all enabled.")
+        Annotated[list[Sink], Meta(max_length=8)] | None,
+        Meta(
+            description="Where to publish: `dht` (Mainline DHT), `pkarr` (pkarr relays, which also answer "
+            "DNS queries), `local` (local network), `provider` (providers registered by the application). "
+            "null: everywhere that is enabled."
+        ),
     ] = None
 
 
 class SinkResult(Result):
-    """What became of our record in one sink."""
+    """Result of the publication in one place."""
 
-    sink: Annotated[Sink, Meta(description="Where.")]
-    ok: Annotated[bool, Meta(description="It is there.")]
-    stored: Annotated[int, Meta(description="Places that keep it.")]
+    sink: Annotated[Sink, Meta(description="The place, as in the params.")]
+    ok: Annotated[bool, Meta(description="true: the record is stored there.")]
+    stored: Annotated[
+        int, Meta(description="Number of DHT nodes, relays, networks or providers that store the record.")
+    ]
     error: Annotated[
-        str | None, Meta(description="Error kind; `no_addresses`: there is nothing that may be published.")
+        str | None,
+        Meta(
+            description="Error kind if the publication failed. `offline`: this place is disabled or "
+            "unreachable. `no_addresses`: this node has no address that `publish.*` allows to publish."
+        ),
     ]
     next_at_ms: Annotated[
-        int | None, Meta(description="Unix time of the next publication; null when none is planned.")
+        int | None,
+        Meta(
+            description="Unix time in milliseconds of the next automatic publication; null if none is "
+            "scheduled."
+        ),
     ]
 
 
 class DiscoveryPublishResult(Result):
-    """One entry per sink."""
+    """The result for each place."""
 
-    sinks: Annotated[list[SinkResult], Meta(description="The sinks, in the order asked for.")]
+    sinks: Annotated[list[SinkResult], Meta(description="One entry per place, in the order of the params.")]
 
 
 class PublishedRecord(Result):
-    """What one sink knows of us."""
+    """What this node has published in one place."""
 
-    sink: Annotated[Sink, Meta(description="Where.")]
-    policy: Annotated[Policy, Meta(description="As configured (`publish.*`).")]
-    effective: Annotated[Policy, Meta(description="What it comes to right now; never `auto`.")]
+    sink: Annotated[Sink, Meta(description="The place, as in `discovery.publish`.")]
+    policy: Annotated[
+        Policy, Meta(description="The configured policy, see `publish.*` in the configuration.")
+    ]
+    effective: Annotated[
+        Policy,
+        Meta(
+            description="What the policy permits at the moment, with `auto` resolved to one of the other "
+            "values."
+        ),
+    ]
     data: Annotated[
-        list[str], Meta(description="What was sent the last time: `endpoint_id`, addresses, relay URLs.")
+        list[str],
+        Meta(
+            description="Content of the record that was sent last: `endpoint_id`, then addresses and relay "
+            "URLs."
+        ),
     ]
-    visible_to: Annotated[str, Meta(description="Who can read it, for a person.")]
+    visible_to: Annotated[str, Meta(description="Who can read the record, as English text.")]
     kept_ms: Annotated[
-        int | None, Meta(description="How long after the last sending; null: as long as others like.")
+        int | None,
+        Meta(
+            description="How long the record stays readable after it was last sent, in milliseconds; null: "
+            "unknown, the receivers decide."
+        ),
     ]
-    last_sent_ms: Annotated[int | None, Meta(description="Unix time; null: nothing was sent yet.")]
+    last_sent_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds when the record was last sent; null: not yet."),
+    ]
 
 
 class TopicDisclosure(Result):
-    """How one topic's members find each other."""
+    """How members of one topic can find this node."""
 
     topic_id: TopicIdHex
-    rendezvous: Annotated[list[Scheme], Meta(description="Schemes at work right now.")]
+    rendezvous: Annotated[
+        list[Scheme],
+        Meta(description="The rendezvous schemes in use, see `rendezvous.schemes` of `topic.join`."),
+    ]
 
 
 class PrivacyDescribeResult(Result):
-    """What we disclose, by what the running services say and have sent."""
+    """What this node discloses about itself, to whom and for how long."""
 
-    published: Annotated[list[PublishedRecord], Meta(description="One row per sink.")]
-    observable: Annotated[list[str], Meta(description="Who else sees what, one sentence each.")]
-    topics: Annotated[list[TopicDisclosure], Meta(description="The joined topics.")]
-    withdraw: Annotated[str, Meta(description="How to take it back.")]
+    published: Annotated[
+        list[PublishedRecord], Meta(description="The records that this node publishes, one entry per place.")
+    ]
+    observable: Annotated[
+        list[str],
+        Meta(description="What others can observe besides the published records, one English sentence each."),
+    ]
+    topics: Annotated[list[TopicDisclosure], Meta(description="All joined topics.")]
+    withdraw: Annotated[str, Meta(description="How published data disappears again, as English text.")]
 
 
 @rpc("discovery.resolve", errors=(NoAddresses, Offline))
 async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> DiscoveryResolveResult:
-    """Find addresses of an endpoint id; all enabled sources race.
+    """Search for the current addresses of an endpoint, in all enabled sources at the same time.
 
-    Every find is also a `discovery.peer_found` event with this request's id. A failing source is data, not an
-    error; `no_addresses` only when nothing was found.
+    `peer.connect` and `topic.join` do this by themselves when they get an endpoint id without an address.
+    Each result is also sent at once as a `discovery.peer_found` event with the id of this request. Sources
+    that fail are listed in `source_errors`; the error `no_addresses` comes only if no source has found
+    anything.
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     asked_by = call.request_id
@@ -151,7 +213,10 @@ async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> Disco
 
 @rpc("discovery.publish", errors=(NoAddresses, Offline))
 async def discovery_publish(call: Call, params: DiscoveryPublishParams) -> DiscoveryPublishResult:
-    """Publish our record now; it is otherwise published on change and on schedule."""
+    """Publish this node's addresses now, so that others can find it by its endpoint id.
+
+    This is rarely needed: the node publishes by itself when its addresses change and at regular intervals.
+    """
     publications = await call.server.node.discovery.publish(params.sinks)
     return DiscoveryPublishResult(
         sinks=[
@@ -169,9 +234,9 @@ async def discovery_publish(call: Call, params: DiscoveryPublishParams) -> Disco
 
 @rpc("privacy.describe")
 def privacy_describe(call: Call) -> PrivacyDescribeResult:
-    """Say what the present configuration discloses, to whom and for how long.
+    """Describe what the node discloses about itself, to whom and for how long.
 
-    A packet capture agrees with it: every row is made by the service that sends, of what it has sent.
+    The answer lists what was really sent, not only what the configuration permits. Use it for a privacy page.
     """
     privacy = call.server.node.privacy()
     return PrivacyDescribeResult(

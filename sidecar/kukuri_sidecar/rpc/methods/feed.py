@@ -1,4 +1,4 @@
-"""Who hears which events: api.md 4.7. Served at any time, so these are imported before the first answer."""
+"""Methods to subscribe to events. They are served in every state, so they are loaded first."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from msgspec import Meta
 
 from kukuri_sidecar.errors import UnknownSubscription
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.rpc.forms import Params, Result, TopicIdHex
+from kukuri_sidecar.rpc.common_types import Params, Result, TopicIdHex
 from kukuri_sidecar.rpc.methods.values import invalid
 from kukuri_sidecar.rpc.registry import Call, rpc
 
@@ -17,7 +17,8 @@ EventPattern = Annotated[
     Meta(
         pattern=r"^[a-z_.]{0,63}\*?$",
         max_length=64,
-        description="An event type; a trailing `*` matches a group (`topic.*`). Unknown types match nothing.",
+        description="An event type such as `peer.state`, or a prefix with `*` for a group such as "
+        "`topic.*`. An unknown type is not an error; it matches nothing.",
     ),
 ]
 
@@ -27,54 +28,75 @@ class EventsSubscribeParams(Params):
 
     types: Annotated[
         Annotated[list[EventPattern], Meta(max_length=64)] | None,
-        Meta(description="Which events; null: all except `log`."),
+        Meta(description="The event types to receive; null: all except `log`."),
     ] = None
     topic_ids: Annotated[
         Annotated[list[TopicIdHex], Meta(max_length=64)] | None,
-        Meta(description="Of events that name a topic, only these; null: all."),
+        Meta(
+            description="Receive only the events of these topics. Events that belong to no topic are not "
+            "affected. null: all topics."
+        ),
     ] = None
     subscription: Annotated[
         int | None,
-        Meta(description="Go on with this one instead of a new one; its filter stays as it is."),
+        Meta(
+            description="Resume this subscription instead of creating one; leave out `types` and "
+            "`topic_ids`, as its filter cannot change."
+        ),
     ] = None
     after_seq: Annotated[
         Annotated[int, Meta(ge=0)] | None,
         Meta(
-            description="Of `subscription`: the last event that is still known; null: tell all that is kept."
+            description="Only with `subscription`: `seq` of the last event that the application has "
+            "processed. null: send all events that are still stored."
         ),
     ] = None
 
 
 class EventsSubscribeResult(Result):
-    """Events with this number follow the answer."""
+    """The subscription exists; its events follow this answer."""
 
-    subscription: Annotated[int, Meta(description="Number of the subscription, never used twice.")]
+    subscription: Annotated[
+        int,
+        Meta(
+            description="Number of the subscription, which every one of its events carries. Numbers are "
+            "never reused."
+        ),
+    ]
 
 
 class EventsUnsubscribeParams(Params):
     """Params of `events.unsubscribe`."""
 
-    subscription: Annotated[int, Meta(description="As `events.subscribe` gave it.")]
+    subscription: Annotated[int, Meta(description="The number that `events.subscribe` returned.")]
 
 
 class EventsUnsubscribeResult(Result):
-    """No event of the subscription follows this answer."""
+    """The subscription has ended; none of its events follows this answer."""
 
-    last_seq: Annotated[int, Meta(description="`seq` of the last event that passed the filter.")]
+    last_seq: Annotated[
+        int, Meta(description="`seq` of the last event that matched the filter; 0 if there was none.")
+    ]
     missed: Annotated[
-        int, Meta(description="Events up to `last_seq` that no event and no `lagged` has told of.")
+        int,
+        Meta(
+            description="Number of events up to `last_seq` that were neither sent nor counted by a `lagged` "
+            "event."
+        ),
     ]
 
 
 @rpc("events.subscribe", early=True, errors=(UnknownSubscription,))
 def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscribeResult:
-    """Stream events as `event` notifications; at most 8 subscriptions.
+    """Receive events as `event` notifications. At most 8 subscriptions can exist.
 
-    Subscribe before `initialize` and no event is missed. Events never come before this answer.
+    Subscribe before you call `initialize`, and you miss no event. The first event of a new subscription never
+    comes before this answer.
 
-    A page that was reloaded goes on with `subscription` and `after_seq`: the last 4096 events are kept, told
-    or not, until unsubscribed. What is gone is one `lagged`, which comes first. Ignore the events that come
-    before this answer: they come again.
+    An application that has lost its state, such as a reloaded web page, can resume its subscription with
+    `subscription` and `after_seq`. The sidecar keeps the last 4096 events of each subscription for this,
+    whether they were sent or not. Events that are no longer stored are counted by one `lagged` event, which
+    comes first. Ignore events that arrive before this answer: they are sent again.
     """
     feed = call.server.feed
     number = params.subscription
@@ -92,6 +114,6 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
 
 @rpc("events.unsubscribe", early=True, errors=(UnknownSubscription,))
 def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUnsubscribeResult:
-    """End a subscription; no event of it follows the answer."""
+    """End a subscription. None of its events is sent after this answer."""
     last_seq, missed = call.server.feed.unsubscribe(params.subscription)
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)

@@ -1,4 +1,4 @@
-"""How we are, in figures and in words: api.md 4.8."""
+"""Methods for health, metrics, diagnostics and logs."""
 
 from __future__ import annotations
 
@@ -7,14 +7,16 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct
 
 from kukuri_sidecar.figures import Figures, Health
-from kukuri_sidecar.rpc.forms import MAX_TIMEOUT_MS, CheckId, CheckStatus, LogLevel, Params, Result
+from kukuri_sidecar.rpc.common_types import MAX_TIMEOUT_MS, CheckId, CheckStatus, LogLevel, Params, Result
 from kukuri_sidecar.rpc.logs import LogLine
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal
 from kukuri_sidecar.rpc.registry import Call, rpc
 
 
 class HealthGetResult(Health):
-    """How we are. An empty configuration without topics is `idle` and `ok`, not an error."""
+    """Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`,
+    not in error.
+    """
 
 
 class MetricsGetParams(Params):
@@ -22,15 +24,19 @@ class MetricsGetParams(Params):
 
     format: Annotated[
         Literal["json", "prometheus"],
-        Meta(description="`prometheus`: the same figures also as text for a scraper."),
+        Meta(
+            description="`json`: only the fields of the result. `prometheus`: additionally the same metrics "
+            "as text for a Prometheus scraper."
+        ),
     ] = "json"
 
 
 class MetricsGetResult(Figures):
-    """Counters only grow while the process lives; hosts subtract."""
+    """All metrics. Counters only grow while the process runs; subtract two readings to get a rate."""
 
     prometheus: Annotated[
-        str | None, Meta(description="All figures in Prometheus' text format; null unless asked for.")
+        str | None,
+        Meta(description="All metrics in the Prometheus text format; null unless `format` is `prometheus`."),
     ]
 
 
@@ -39,63 +45,95 @@ class DiagnosticsRunParams(Params):
 
     checks: Annotated[
         Annotated[list[CheckId], Meta(min_length=1, max_length=64)] | None,
-        Meta(description="Only these; null: all."),
+        Meta(description="The checks to run; null: all."),
     ] = None
     timeout_ms: Annotated[
         int,
-        Meta(ge=1, le=MAX_TIMEOUT_MS, description="Then everything is judged by what is known so far."),
+        Meta(
+            ge=1,
+            le=MAX_TIMEOUT_MS,
+            description="Time limit in milliseconds. Checks that are not finished by then are judged by what "
+            "is known so far.",
+        ),
     ] = 10_000
-    report: Annotated[bool, Meta(description="Add a text that may be shown to anybody.")] = False
+    report: Annotated[
+        bool,
+        Meta(
+            description="true: also return a text report that can be shared safely, for instance in a bug "
+            "report."
+        ),
+    ] = False
 
 
 class CheckResult(Result):
-    """What one check says."""
+    """Result of one check."""
 
-    id: Annotated[CheckId, Meta(description="Which check.")]
-    status: Annotated[CheckStatus, Meta(description="`skipped`: there is nothing to judge by.")]
-    evidence: Annotated[
-        str, Meta(description="What was seen. Only `topic.same_id` names something: the topics.")
+    id: Annotated[CheckId, Meta(description="The check.")]
+    status: Annotated[
+        CheckStatus,
+        Meta(
+            description="`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the "
+            "check does not apply, or an earlier problem prevents it."
+        ),
     ]
-    advice_id: Annotated[str | None, Meta(description="Never changes its meaning.")]
-    advice: Annotated[str | None, Meta(description="English text for a person.")]
+    evidence: Annotated[
+        str,
+        Meta(
+            description="What was observed, as English text. It contains no addresses, ids or paths, except "
+            "for the topic ids of `topic.same_id`."
+        ),
+    ]
+    advice_id: Annotated[
+        str | None,
+        Meta(description="Stable name of the advice, for translations; null if there is nothing to do."),
+    ]
+    advice: Annotated[
+        str | None, Meta(description="What the user can do, as English text; null if there is nothing to do.")
+    ]
 
 
 class DiagnosticsRunResult(Result):
-    """What is wrong, and what is not."""
+    """The results of all checks."""
 
-    results: Annotated[list[CheckResult], Meta(description="The likeliest cause first.")]
+    results: Annotated[
+        list[CheckResult], Meta(description="One entry per check, the most likely cause first.")
+    ]
     report: Annotated[
         str | None,
-        Meta(description="For an issue: free of keys, payloads, addresses, topics and paths."),
+        Meta(
+            description="The text report; null unless requested. It contains no keys, messages, addresses, "
+            "topics or paths."
+        ),
     ]
 
 
 class LogGetParams(Params):
     """Params of `log.get`."""
 
-    level: Annotated[LogLevel, Meta(description="This level and above.")] = "info"
-    limit: Annotated[int, Meta(ge=1, le=1000, description="Lines at most.")] = 64
+    level: Annotated[LogLevel, Meta(description="Return only lines of this level and above.")] = "info"
+    limit: Annotated[int, Meta(ge=1, le=1000, description="Maximum number of lines.")] = 64
 
 
 class LogGetResult(Result):
-    """The newest lines, newest last."""
+    """The newest log lines."""
 
-    lines: Annotated[list[LogLine], Meta(description="The lines.")]
-    dropped: Annotated[int, Meta(description="Older lines that the ring no longer holds.")]
+    lines: Annotated[list[LogLine], Meta(description="The lines, oldest first.")]
+    dropped: Annotated[int, Meta(description="Number of older lines that are no longer stored.")]
 
 
 @rpc("health.get")
 def health_get(call: Call) -> HealthGetResult:
-    """Say how we are: is the DHT active, does DNS answer, are there peers, do messages flow.
+    """Report whether the node works: network, discovery, peers, topics and messages.
 
-    Whatever gets worse is told after 5 s, whatever gets better at once; changes are `health.changed` events.
+    A component that gets worse is reported after 5 s, so that a short disturbance does not show; an
+    improvement is reported at once. Every change is also a `health.changed` event.
     """
     return HealthGetResult(**fields_of(call.server.node.insight.health()))
 
 
 @rpc("metrics.get")
 def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
-    """Return every counter and fill level; reading changes nothing."""
+    """Return all counters, current values and usage of limits."""
     figures = call.server.node.insight.figures()
     text = None
     if params.format == "prometheus":
@@ -107,10 +145,11 @@ def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
 
 @rpc("diagnostics.run")
 async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> DiagnosticsRunResult:
-    """Find out why peers are not found or connections are unstable: the first result is the likeliest cause.
+    """Find out why no peers are found or why connections fail.
 
-    Asks only whom the configuration and the application name, with some 150 small packets at most. Each
-    result is also a `diagnostics.result` event, as soon as it is known.
+    The first result is the most likely cause. The checks contact only servers and peers that the
+    configuration or the application names, with about 150 small packets at most. Each result is also sent as
+    a `diagnostics.result` event as soon as it is known.
     """
     asked_by = call.request_id
     results, report = await call.server.node.diagnose(
@@ -136,11 +175,15 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
 
 @rpc("log.get")
 def log_get(call: Call, params: LogGetParams) -> LogGetResult:
-    """Return the last lines of the log ring (at most 1000 kept, repeats collapsed), newest last."""
+    """Return the newest log lines.
+
+    The sidecar stores the last 1000 lines; equal lines in a row are stored as one line with a count. Which
+    levels are logged at all is set by `log.level` and `log.modules`.
+    """
     lines, dropped = call.server.logs.tail(params.level, params.limit)
     return LogGetResult(lines=lines, dropped=dropped)
 
 
 def fields_of(struct: Struct) -> dict[str, Any]:  # Any: the fields of two structs, as keywords
-    """Return the fields of a struct, for one that has more."""
+    """Return the fields of a struct, as keywords for one that has more."""
     return {name: getattr(struct, name) for name in struct.__struct_fields__}

@@ -1,4 +1,4 @@
-"""Who and where we are: api.md 4.3."""
+"""Methods for the node's identity, addresses and tickets."""
 
 from __future__ import annotations
 
@@ -7,24 +7,50 @@ from typing import Annotated, Literal
 from msgspec import Meta
 
 from kukuri_sidecar.errors import HostIdentity, StorageError
-from kukuri_sidecar.rpc.forms import Address, EndpointIdHex, Nat, Online, Params, Result
+from kukuri_sidecar.rpc.common_types import Address, EndpointIdHex, Nat, Online, Params, Result
 from kukuri_sidecar.rpc.methods.values import node_info_fields
 from kukuri_sidecar.rpc.registry import Call, rpc
 
 
 class NodeInfoResult(Result):
-    """Who and where we are."""
+    """Identity, addresses and network state of this node."""
 
-    endpoint_id: EndpointIdHex
-    online: Annotated[Online, Meta(description="How far our packets are known to get.")]
-    udp_blocked: Annotated[bool, Meta(description="No UDP gets through here: only relays lead to peers.")]
-    bound: Annotated[list[str], Meta(description="Local UDP sockets, `host:port`.")]
-    addresses: Annotated[list[Address], Meta(description="Where we can be reached, as far as known.")]
-    relay_url: Annotated[str | None, Meta(description="Our home relay.")]
-    nat: Annotated[Nat, Meta(description="What kind of NAT is between us and the network.")]
-    alpns: Annotated[list[str], Meta(description="Protocols we accept.")]
+    endpoint_id: Annotated[
+        EndpointIdHex, Meta(description="Endpoint id of this node: its public key, by which others know it.")
+    ]
+    online: Annotated[
+        Online,
+        Meta(
+            description="`online`: a peer or relay on the internet is connected. `local_only`: there is a "
+            "network, but no such connection yet. `offline`: no network."
+        ),
+    ]
+    udp_blocked: Annotated[
+        bool,
+        Meta(
+            description="true: this network lets no UDP through, so peers can be reached only through relays "
+            "(`relay.urls`)."
+        ),
+    ]
+    bound: Annotated[list[str], Meta(description="Local UDP sockets, as `host:port`.")]
+    addresses: Annotated[
+        list[Address], Meta(description="Addresses at which others may be able to dial this node directly.")
+    ]
+    relay_url: Annotated[
+        str | None, Meta(description="URL of the relay through which others can reach this node; null: none.")
+    ]
+    nat: Annotated[
+        Nat,
+        Meta(
+            description="NAT between this node and the internet. `none`: it has a public address. "
+            "`endpoint_independent`: one public port for all peers, so hole punching usually works. "
+            "`address_dependent`: another port for each peer, so it usually fails. `unknown`: not "
+            "determined yet."
+        ),
+    ]
+    alpns: Annotated[list[str], Meta(description="Protocols (ALPN) that this node accepts.")]
     version: Annotated[str, Meta(description="Version of the sidecar.")]
-    api_version: Annotated[int, Meta(description="The contract this process speaks.")]
+    api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
 
 
 class IdentityRotateParams(Params):
@@ -35,49 +61,63 @@ class IdentityRotateParams(Params):
         Meta(
             ge=0,
             le=24,
-            description="Look for a key with this proof of work, for nodes with `admission.pow_bits`: one "
-            "more bit takes twice as long, 16 some seconds.",
+            description="Find a key with a proof of work of this many bits, which nodes with "
+            "`admission.pow_bits` may require. Each bit doubles the time; 16 bits take some seconds. 0: "
+            "no proof of work.",
         ),
     ] = 0
 
 
 class IdentityRotateResult(Result):
-    """We are somebody else now."""
+    """The node continues under a new endpoint id."""
 
-    endpoint_id: EndpointIdHex
-    previous_endpoint_id: EndpointIdHex
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The new endpoint id.")]
+    previous_endpoint_id: Annotated[
+        EndpointIdHex, Meta(description="The old endpoint id, which is no longer reachable.")
+    ]
 
 
 class NodeTicketParams(Params):
     """Params of `node.ticket`."""
 
     kind: Annotated[
-        Literal["iroh", "address"], Meta(description="`iroh`: endpoint ticket; `address`: `<id>@host:port`.")
+        Literal["iroh", "address"],
+        Meta(
+            description="`iroh`: an iroh endpoint ticket with all addresses. `address`: the short form "
+            "`<id>@host:port` with one address."
+        ),
     ] = "iroh"
-    include: Annotated[Literal["all", "direct", "relay"], Meta(description="Which addresses go into it.")] = (
-        "all"
-    )
+    include: Annotated[
+        Literal["all", "direct", "relay"],
+        Meta(
+            description="Which addresses to include: `direct` (IP addresses), `relay` (the relay URL) or "
+            "`all`."
+        ),
+    ] = "all"
 
 
 class NodeTicketResult(Result):
-    """A string another user can paste."""
+    """A ticket for this node."""
 
-    ticket: Annotated[str | None, Meta(description="null when nothing dialable is known.")]
-    reason: Annotated[str | None, Meta(description="Why there is no ticket.")]
+    ticket: Annotated[str | None, Meta(description="The ticket; null if no suitable address is known yet.")]
+    reason: Annotated[
+        str | None, Meta(description="Why there is no ticket, as English text; null if there is one.")
+    ]
 
 
 @rpc("node.info")
 def node_info(call: Call) -> NodeInfoResult:
-    """Say who and where we are."""
+    """Return identity, addresses and network state of this node."""
     return NodeInfoResult(**node_info_fields(call.server.node.info()))
 
 
 @rpc("node.ticket")
 def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
-    """Return a string another user can paste.
+    """Return a ticket: a string by which others can connect to this node.
 
-    When nothing dialable is known the ticket is null with a reason; an address is never invented. Importing
-    needs no method: wherever a peer is expected a ticket is accepted.
+    Users can send it to each other in any way, such as a chat message or a QR code. Every param that takes a
+    peer also takes a ticket, for instance in `peer.connect` and `topic.join`. Right after the start no
+    address may be known: then `ticket` is null; try again after a `node.changed` event.
     """
     ticket, reason = call.server.node.ticket(params.kind, params.include)
     return NodeTicketResult(ticket=ticket, reason=reason)
@@ -85,13 +125,15 @@ def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
 
 @rpc("identity.rotate", errors=(HostIdentity, StorageError))
 async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityRotateResult:
-    """Become another endpoint: a fresh key, at once and for good.
+    """Replace the node's key, and with it its endpoint id. This cannot be undone.
 
-    The profile's key is replaced, the old one cannot be had back. Connections end and topics are left, all
-    with a goodbye; then both are made anew under the new id, which `node.changed` tells too. Queued messages
-    fail, requests in flight are answered `cancelled`. Tickets and records of the old id lead nowhere; old
-    records expire by themselves. Who watches our address can still tell that both are one machine. A host
-    that gave `secret_key_hex` keeps its key itself: `host_identity`. Metrics begin anew, see `since_ms`.
+    The node leaves its topics and closes its connections, then joins and connects again under the new id.
+    Configuration, topics and peer settings stay. Queued messages are reported as `failed`, running requests
+    end with the error `cancelled`, and metrics start at zero. A `node.changed` event reports the new id too.
+
+    Tickets with the old id stop working, and its published records expire by themselves. An observer who sees
+    the IP address can still tell that both ids belong to the same machine. If the application has passed
+    `secret_key_hex`, the error is `host_identity`: start a new process with another key instead.
     """
     before = call.server.node.endpoint_id
     node = await call.server.rotate(call, await call.server.node.find_key(params.pow_bits))

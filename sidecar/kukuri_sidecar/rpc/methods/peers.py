@@ -1,4 +1,4 @@
-"""Connect, judge and list peers: api.md 4.5."""
+"""Methods to connect, rate and list peers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from kukuri_sidecar.errors import (
     UdpBlocked,
     UnknownPeer,
 )
-from kukuri_sidecar.rpc.forms import (
+from kukuri_sidecar.rpc.common_types import (
     MAX_TIMEOUT_MS,
     PAGE_LIMIT,
     Cursor,
@@ -54,107 +54,199 @@ class PeerConnectParams(Params):
 
     peer: PeerText
     timeout_ms: Annotated[
-        int, Meta(ge=1, le=MAX_TIMEOUT_MS, description="For the whole dial, all addresses together.")
+        int,
+        Meta(
+            ge=1,
+            le=MAX_TIMEOUT_MS,
+            description="Time limit in milliseconds for the whole call: finding addresses, and dialling all "
+            "of them.",
+        ),
     ] = 10_000
     persist: Annotated[
         bool,
-        Meta(description="Dial it after a restart too, until `peer.disconnect`; false: only in this run."),
+        Meta(description="true: also connect to this peer after every restart, until `peer.disconnect`."),
     ] = False
 
 
 class PeerConnectResult(Result):
-    """An authenticated connection lives."""
+    """The peer is connected, and its endpoint id was verified."""
 
-    endpoint_id: EndpointIdHex
-    path: Annotated[Path, Meta(description="How datagrams travel.")]
-    address: Annotated[str | None, Meta(description="Address in use; null on a relay.")]
-    rtt_ms: Annotated[int | None, Meta(description="Smoothed round trip time.")]
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the peer.")]
+    path: Annotated[
+        Path, Meta(description="`direct`: packets go straight to the peer. `relay`: they go through a relay.")
+    ]
+    address: Annotated[
+        str | None,
+        Meta(description="Address of the peer, as `host:port`; null if it is reached through a relay."),
+    ]
+    rtt_ms: Annotated[
+        int | None, Meta(description="Smoothed round-trip time in milliseconds; null: not measured yet.")
+    ]
 
 
 class PeerDisconnectParams(Params):
     """Params of `peer.disconnect`."""
 
     endpoint_id: EndpointIdText
-    forget: Annotated[bool, Meta(description="Also drop what we remember about it.")] = False
+    forget: Annotated[bool, Meta(description="true: also delete the stored addresses of the peer.")] = False
 
 
 class PeerDisconnectResult(Result):
-    """The peer is not connected any more."""
+    """The connections to the peer are closed."""
 
-    was_connected: Annotated[bool, Meta(description="There was a connection to close.")]
+    was_connected: Annotated[
+        bool, Meta(description="true: the peer was connected; false: there was nothing to close.")
+    ]
 
 
 class PeerSetParams(Params):
-    """Params of `peer.set`; what is left out stays as it is."""
+    """Params of `peer.set`. Settings that are null or left out keep their value."""
 
     endpoint_id: EndpointIdText
-    blocked: Annotated[bool | None, Meta(description="Refuse it, disconnect it, dial it no more.")] = None
+    blocked: Annotated[
+        bool | None,
+        Meta(
+            description="true: disconnect the peer and refuse every connection with it. false: allow it "
+            "again, and end a ban."
+        ),
+    ] = None
     pinned: Annotated[
-        bool | None, Meta(description="Never evict it, neither from the connections nor as a neighbour.")
+        bool | None,
+        Meta(
+            description="true: never disconnect the peer to make room for others, keep it as gossip "
+            "neighbour, and never ban it. Also ends a ban."
+        ),
     ] = None
     weight: Annotated[
-        Annotated[int, Meta(ge=-100, le=100)] | None, Meta(description="Added to its score.")
+        Annotated[int, Meta(ge=-100, le=100)] | None,
+        Meta(
+            description="How much the application values the peer. It is added to its `score`: the peers "
+            "with the lowest score are disconnected first when `max_peers` is reached."
+        ),
     ] = None
 
 
 class PeerSetResult(Result):
-    """The application's opinion of the peer from now on."""
+    """All settings of the peer, as they are now."""
 
-    blocked: Annotated[bool, Meta(description="No connection at all.")]
-    pinned: Annotated[bool, Meta(description="Never evicted.")]
-    weight: Annotated[int, Meta(description="Added to its score, -100 to 100.")]
+    blocked: Annotated[bool, Meta(description="true: every connection with the peer is refused.")]
+    pinned: Annotated[bool, Meta(description="true: the peer is never disconnected to make room for others.")]
+    weight: Annotated[int, Meta(description="Added to the `score` of the peer; 0: neutral.")]
 
 
 class PeerListParams(Params):
-    """Params of `peer.list`; filters combine."""
+    """Params of `peer.list`. A peer must match all filters that are set."""
 
-    origin: Annotated[PeerOrigin | None, Meta(description="Only peers learnt this way.")] = None
+    origin: Annotated[
+        PeerOrigin | None,
+        Meta(description="Only peers that this node learnt of in this way, see `origins` in the result."),
+    ] = None
     state: Annotated[PeerStateFilter | None, Meta(description="Only peers in this state.")] = None
-    topic_id: Annotated[TopicIdHex | None, Meta(description="Only neighbours in this topic.")] = None
+    topic_id: Annotated[TopicIdHex | None, Meta(description="Only gossip neighbours in this topic.")] = None
     endpoint_id: Annotated[EndpointIdText | None, Meta(description="Only this peer.")] = None
     limit: Limit = PAGE_LIMIT
     cursor: Cursor = None
 
 
 class PeerInfo(Result):
-    """One peer."""
+    """One peer that this node knows."""
 
-    endpoint_id: EndpointIdHex
-    state: Annotated[PeerStateFilter, Meta(description="`connected` means an authenticated live connection.")]
-    origins: Annotated[list[PeerOrigin], Meta(description="How we learnt of it.")]
-    path: Annotated[Path | None, Meta(description="How datagrams travel; null when not connected.")]
-    address: Annotated[str | None, Meta(description="Address in use.")]
-    rtt_ms: Annotated[int | None, Meta(description="Smoothed round trip time.")]
-    topics: Annotated[list[TopicIdHex], Meta(description="Topics in which it is our neighbour.")]
-    connected_ms: Annotated[int | None, Meta(description="Unix time of the connection.")]
-    retry_at_ms: Annotated[int | None, Meta(description="Unix time of the next dial.")]
-    last_error: Annotated[str | None, Meta(description="Error kind of the last failure.")]
-    is_sidecar: Annotated[bool, Meta(description="It told that it is a sidecar too.")]
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the peer.")]
+    state: Annotated[
+        PeerStateFilter,
+        Meta(
+            description="`connected`: a live connection with a verified identity. `connecting`: being "
+            "dialled. `disconnected`: known, but not connected. `blocked`: refused, by `peer.set` or by a "
+            "ban."
+        ),
+    ]
+    origins: Annotated[
+        list[PeerOrigin],
+        Meta(
+            description="How this node learnt of the peer: `bootstrap` (configuration or `topic.join`), "
+            "`ticket` (`peer.connect`), `inbound` (it connected to this node), `gossip` (other members of "
+            "a topic), `rendezvous` (search for members of a topic), or the discovery source `dns`, "
+            "`dht`, `pkarr`, `local` or `provider`."
+        ),
+    ]
+    path: Annotated[
+        Path | None,
+        Meta(
+            description="`direct`: packets go straight to the peer. `relay`: they go through a relay. null: "
+            "not connected."
+        ),
+    ]
+    address: Annotated[
+        str | None,
+        Meta(
+            description="Address of the peer, as `host:port`; null if it is not connected or reached through "
+            "a relay."
+        ),
+    ]
+    rtt_ms: Annotated[
+        int | None,
+        Meta(
+            description="Smoothed round-trip time in milliseconds; null: not connected or not measured yet."
+        ),
+    ]
+    topics: Annotated[
+        list[TopicIdHex], Meta(description="Topics in which the peer is a gossip neighbour of this node.")
+    ]
+    connected_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds when the peer connected; null: not connected."),
+    ]
+    retry_at_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds before which the peer is not dialled again; null: no "
+            "pause after a failure."
+        ),
+    ]
+    last_error: Annotated[
+        str | None,
+        Meta(description="Error kind of the last failed connection attempt; null after a success."),
+    ]
+    is_sidecar: Annotated[
+        bool,
+        Meta(
+            description="true: the peer runs kukuri-sidecar too. false: another iroh program, or not known "
+            "yet."
+        ),
+    ]
     score: Annotated[
         float,
         Meta(
-            description="What we think of it, `weight` included: up to 8 for time and messages, less for "
-            "`faults`, which fade; below -50 it is banned."
+            description="How well the peer behaves, plus `weight`. A stranger has 0, long connections and "
+            "new messages add up to 8, and `faults` subtract; these fade with time. Below -50 the peer is "
+            "banned."
         ),
     ]
     faults: Annotated[
         dict[str, int],
         Meta(
-            description="Rules it broke, and how often: `flood` (seconds above its rate), `malformed` "
-            "(frames), `false_promises` (messages)."
+            description="How often the peer broke which rule: `flood` (seconds above the permitted message "
+            "rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not "
+            "deliver)."
         ),
     ]
     banned_until_ms: Annotated[
-        int | None, Meta(description="Unix time until which it is refused for its conduct.")
+        int | None,
+        Meta(
+            description="Unix time in milliseconds until which the peer is refused because of its faults; "
+            "null: not banned."
+        ),
     ]
-    pinned: Annotated[bool, Meta(description="Never evicted.")]
-    weight: Annotated[int, Meta(description="The application's opinion, -100 to 100.")]
+    pinned: Annotated[
+        bool, Meta(description="Setting of `peer.set`: never disconnect the peer to make room for others.")
+    ]
+    weight: Annotated[int, Meta(description="Setting of `peer.set`, from -100 to 100; included in `score`.")]
 
 
 class PeerListResult(Result):
     """One page of peers, ordered by endpoint id."""
 
-    peers: Annotated[list[PeerInfo], Meta(description="The page.")]
+    peers: Annotated[list[PeerInfo], Meta(description="The peers of this page.")]
     cursor: Cursor
 
 
@@ -174,7 +266,12 @@ class PeerListResult(Result):
     ),
 )
 async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResult:
-    """Dial a peer and keep it."""
+    """Connect to a peer, or return the existing connection.
+
+    An endpoint id is enough: without an address, the sidecar searches for one. Members of joined topics are
+    connected automatically; use this method for a peer that the application wants in any case. Such a peer is
+    not disconnected to make room for others.
+    """
     hint = read_peer(params.peer)
     peer = await call.server.node.peers.connect(hint, params.timeout_ms / MS_PER_S, persist=params.persist)
     return PeerConnectResult(
@@ -187,7 +284,11 @@ async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResu
 
 @rpc("peer.disconnect", errors=(UnknownPeer,))
 async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisconnectResult:
-    """Close the connection; `forget` also drops what we remember about the peer."""
+    """Close all connections to a peer.
+
+    The peer can connect again, and a joined topic may dial it again. To prevent both, block it with
+    `peer.set`.
+    """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     was_connected = await call.server.node.peers.disconnect(endpoint_id, forget=params.forget)
     return PeerDisconnectResult(was_connected=was_connected)
@@ -195,11 +296,11 @@ async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisco
 
 @rpc("peer.set", errors=(UnknownPeer,))
 def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
-    """Tell the application's opinion of a peer: blocked, pinned, or how much it is worth.
+    """Block, pin or weight a peer.
 
-    Speaking for a peer that was banned for its conduct, by `pinned` or `blocked: false`, ends the ban.
-    It works at once and, unless `persist_peers` is off, after a restart too. Messages of a blocked peer may
-    still come by others: it is the connection that is refused.
+    Settings take effect at once and are stored in the profile, unless `persist_peers` is off. The peer must
+    be known to this node, see `peer.list`. Messages that a blocked peer writes in a topic can still arrive
+    through other members: only connections are refused.
     """
     from kukuri_sidecar.node.peers.opinions import Opinion
 
@@ -218,7 +319,7 @@ def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
 
 @rpc("peer.list")
 def peer_list(call: Call, params: PeerListParams) -> PeerListResult:
-    """List peers by origin, state, topic or id; filters combine."""
+    """List the peers that this node knows, connected or not."""
     only = None if params.endpoint_id is None else read_endpoint_id(params.endpoint_id)
     topic_id = None if params.topic_id is None else read_topic_id(params.topic_id, "topic_id")
     peers = [

@@ -1,4 +1,4 @@
-"""Begin, end and live: api.md 4.1. Served at any time, so these are imported before the first answer."""
+"""Methods to start, stop and check the process. They are served in every state, so they are loaded first."""
 
 from __future__ import annotations
 
@@ -17,81 +17,144 @@ from kukuri_sidecar.errors import (
     ProtocolMismatch,
     StorageError,
 )
-from kukuri_sidecar.rpc.forms import API_VERSION, EndpointIdHex, Identity, Params, Result
+from kukuri_sidecar.rpc.common_types import API_VERSION, EndpointIdHex, Identity, Params, Result
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid
 from kukuri_sidecar.rpc.registry import Call, rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.node import ShutdownReport
-    from kukuri_sidecar.node.opening import NodeOptions
+    from kukuri_sidecar.node.startup import NodeOptions
 
 
 class Client(Params):
-    """The host, for the log."""
+    """The application that started the sidecar."""
 
-    name: Annotated[str, Meta(max_length=64, description="Name of the host program.")]
-    version: Annotated[str, Meta(max_length=64, description="Version of the host program.")] = ""
+    name: Annotated[str, Meta(max_length=64, description="Name of the application.")]
+    version: Annotated[str, Meta(max_length=64, description="Version of the application.")] = ""
 
 
 class InitializeParams(Params):
     """Params of `initialize`."""
 
-    api_version: Annotated[int, Meta(description="The contract the host speaks: 1.")]
-    client: Annotated[Client | None, Meta(description="Who is calling.")] = None
+    api_version: Annotated[
+        int, Meta(description="Version of this API that the application was written for: 1.")
+    ]
+    client: Annotated[Client | None, Meta(description="Name and version of the application.")] = None
     data_dir: Annotated[
         Annotated[str, Meta(min_length=1, max_length=4096)] | None,
         Meta(
-            description="Absolute path of the profile; null: `kukuri-sidecar` in the user's data directory."
+            description="Absolute path of the profile: the folder for the identity, the configuration and "
+            "what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the "
+            "data directory of the user."
         ),
     ] = None
-    ephemeral: Annotated[bool, Meta(description="A fresh identity; nothing is written at all.")] = False
+    ephemeral: Annotated[
+        bool,
+        Meta(
+            description="true: use no profile. The node gets a new identity, and nothing is written to disk."
+        ),
+    ] = False
     secret_key_hex: Annotated[
         Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
-        Meta(description="The identity, kept by the host; nothing is written."),
+        Meta(
+            description="The secret Ed25519 key of the node, for applications that store it themselves, such "
+            "as in the keychain of the system. It is never written to disk. null: the key in the profile, "
+            "which is created at the first start."
+        ),
     ] = None
     config: Annotated[
         dict[str, Any],  # Any: JSON, validated by node.config, which names the field in its own errors
-        Meta(description="Partial configuration (api.md section 6)."),
+        Meta(
+            description="Configuration fields that should not have their default value, nested as in "
+            "`config.schema.json`."
+        ),
     ] = field(default_factory=dict)
 
 
 class InitializeResult(Result):
-    """The node runs; whatever needs the network comes as events."""
+    """The node is running. Connections, peers and messages are reported by events."""
 
-    api_version: Annotated[int, Meta(description="The contract this process speaks.")]
+    api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
     version: Annotated[str, Meta(description="Version of the sidecar.")]
     schema_hash: Annotated[
         str,
-        Meta(pattern="^[0-9a-f]{16}$", description="Changes with any change of the OpenRPC document."),
+        Meta(
+            pattern="^[0-9a-f]{16}$",
+            description="Hash of the OpenRPC document. It changes whenever the API or its documentation "
+            "changes.",
+        ),
     ]
-    endpoint_id: EndpointIdHex
-    identity: Annotated[Identity, Meta(description="Where the identity comes from.")]
-    locked: Annotated[list[str], Meta(description="Config fields fixed by the environment.")]
-    warnings: Annotated[list[str], Meta(description="Sentences for an operator.")]
-    restored_topics: Annotated[int, Meta(description="Topics joined again from the last run.")]
+    endpoint_id: Annotated[
+        EndpointIdHex, Meta(description="Endpoint id of this node: its public key, by which others know it.")
+    ]
+    identity: Annotated[
+        Identity,
+        Meta(
+            description="Where the key comes from. `loaded`: from the profile. `created`: new, and stored in "
+            "the profile. `host`: from `secret_key_hex`. `ephemeral`: new, for this run only."
+        ),
+    ]
+    locked: Annotated[
+        list[str],
+        Meta(description="Dotted names of the configuration fields that an environment variable fixes."),
+    ]
+    warnings: Annotated[
+        list[str],
+        Meta(
+            description="Problems that did not prevent the start, such as an unknown key in a configuration "
+            "file; English sentences."
+        ),
+    ]
+    restored_topics: Annotated[
+        int,
+        Meta(description="Number of topics that were joined again because of `remember` in `topic.join`."),
+    ]
 
 
 class ShutdownParams(Params):
     """Params of `shutdown`."""
 
-    deadline_ms: Annotated[int, Meta(ge=0, le=5000, description="Time to leave in good order.")] = 2000
+    deadline_ms: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=5000,
+            description="Time limit in milliseconds for leaving topics and closing connections.",
+        ),
+    ] = 2000
 
 
 class ShutdownResult(Result):
-    """How the end went; the process exits 0 after this answer."""
+    """How the node has stopped. The process exits with code 0 after this answer."""
 
-    graceful: Annotated[bool, Meta(description="Everything was closed before the deadline.")]
-    left_topics: Annotated[int, Meta(description="Topics left with a goodbye.")]
-    closed_connections: Annotated[int, Meta(description="Connections closed.")]
-    unsent_messages: Annotated[int, Meta(description="Published messages that found no neighbour.")]
+    graceful: Annotated[
+        bool,
+        Meta(
+            description="true: everything that was on its way to peers has arrived. false: some of it was "
+            "given up at the deadline."
+        ),
+    ]
+    left_topics: Annotated[int, Meta(description="Number of topics that were left.")]
+    closed_connections: Annotated[int, Meta(description="Number of connections that were closed.")]
+    unsent_messages: Annotated[
+        int,
+        Meta(
+            description="Number of queued messages that were never sent, because their topic had no "
+            "neighbour."
+        ),
+    ]
 
 
 class PingResult(Result):
-    """The process lives."""
+    """The process responds."""
 
-    uptime_ms: Annotated[int, Meta(description="Since the process started.")]
+    uptime_ms: Annotated[int, Meta(description="Milliseconds since the process started.")]
     loop_lag_ms: Annotated[
-        int, Meta(description="Worst delay of the event loop in the last seconds; 0 before `initialize`.")
+        int,
+        Meta(
+            description="Longest delay of the event loop in the last seconds, in milliseconds; 0 before "
+            "`initialize`. A high value means that the machine or the process is overloaded."
+        ),
     ]
 
 
@@ -108,10 +171,11 @@ class PingResult(Result):
     ),
 )
 async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
-    """Open the profile and start the node.
+    """Start the node. Most other methods work only after this.
 
-    Opens the profile (lock, identity, caches), applies the configuration, binds sockets and returns. It never
-    waits for the network; everything after that is events. After an error it may be tried again.
+    The sidecar opens the profile, applies the configuration and binds its UDP sockets. It does not wait for
+    the network, so the answer comes quickly; progress is reported by events. After an error, you can correct
+    the params and call it again.
     """
     if params.api_version != API_VERSION:
         raise ProtocolMismatch(
@@ -135,7 +199,11 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
 
 @rpc("shutdown", early=True)
 def shutdown(call: Call, params: ShutdownParams) -> Awaitable[ShutdownResult]:
-    """Leave topics, close connections, stop; the process exits 0 after the answer is written."""
+    """Stop the node and end the process.
+
+    The node tells its neighbours that it leaves and closes its connections. After the answer, the process
+    exits with code 0. Closing stdin does the same without an answer.
+    """
     call.after_answer(call.server.leave)
     return _shutdown_result(call, call.server.shutdown(params.deadline_ms / MS_PER_S, call))
 
@@ -155,21 +223,24 @@ async def _shutdown_result(call: Call, stopping: Awaitable[ShutdownReport | None
 
 @rpc("ping", early=True)
 def ping(call: Call) -> PingResult:
-    """Watchdog: served at any time, ahead of waiting requests."""
+    """Check that the process responds. It is answered at any time, ahead of all waiting requests."""
     server = call.server
     return PingResult(uptime_ms=server.uptime_ms(), loop_lag_ms=server.loop_lag_ms)
 
 
 @rpc("rpc.discover", early=True)
 def rpc_discover(call: Call) -> Raw:
-    """Return this OpenRPC document, the same as `rpc-schema/openrpc.json` and `kukuri-sidecar --openrpc`."""
+    """Return the OpenRPC document of this API.
+
+    It has the same content as `rpc-schema/openrpc.json` and the output of `kukuri-sidecar --openrpc`.
+    """
     return Raw(call.server.openrpc)
 
 
 def _node_options(params: InitializeParams, bundle: bytes | None) -> NodeOptions:
     from pathlib import Path
 
-    from kukuri_sidecar.node.opening import NodeOptions
+    from kukuri_sidecar.node.startup import NodeOptions
 
     seed = params.secret_key_hex
     return NodeOptions(

@@ -1,4 +1,4 @@
-"""Discovery by the host: it answers questions that it gets as events (api.md 11)."""
+"""Methods for discovery providers of the application: it gets questions as events and answers them."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ from typing import Annotated
 from msgspec import Meta, field
 
 from kukuri_sidecar.errors import InvalidPeer, Refused
-from kukuri_sidecar.rpc.forms import Params, PeerText, ProviderKind, Result
+from kukuri_sidecar.rpc.common_types import Params, PeerText, ProviderKind, Result
 from kukuri_sidecar.rpc.methods.values import read_peer
 from kukuri_sidecar.rpc.registry import Call, rpc
 
 ProviderName = Annotated[
     str,
-    Meta(pattern="^[a-z0-9][a-z0-9_.-]{0,31}$", max_length=32, description="The provider's name."),
+    Meta(
+        pattern="^[a-z0-9][a-z0-9_.-]{0,31}$",
+        max_length=32,
+        description="Name of the provider, chosen by the application.",
+    ),
 ]
 
 
@@ -24,17 +28,21 @@ class ProviderRegisterParams(Params):
     kinds: Annotated[
         Annotated[list[ProviderKind], Meta(min_length=1, max_length=4)],
         Meta(
-            description="What it can be asked. `resolve`: where is an endpoint · `publish`: keep our ticket "
-            "for others · `rendezvous`: who else is in a topic · `admission`: may a stranger come in."
+            description="The questions that it answers. `resolve`: at which addresses is an endpoint? "
+            "`publish`: store the ticket of this node, and give it to others who ask for its endpoint id. "
+            "`rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?"
         ),
     ]
 
 
 class ProviderRegisterResult(Result):
-    """Questions come as `provider.request` events from now on."""
+    """The provider is registered; it receives questions as `provider.request` events."""
 
     replaced: Annotated[
-        bool, Meta(description="One of the same name was there; what it still owed is asked again.")
+        bool,
+        Meta(
+            description="true: a provider of the same name was replaced. Its open questions are asked again."
+        ),
     ]
 
 
@@ -45,28 +53,31 @@ class ProviderUnregisterParams(Params):
 
 
 class ProviderUnregisterResult(Result):
-    """The provider is asked nothing any more."""
+    """The provider receives no more questions."""
 
-    was_registered: Annotated[bool, Meta(description="There was one of this name.")]
+    was_registered: Annotated[bool, Meta(description="true: a provider of this name was registered.")]
 
 
 class ProviderRespondParams(Params):
     """Params of `provider.respond`."""
 
-    request_id: Annotated[int, Meta(description="As in the `provider.request` event.")]
+    request_id: Annotated[int, Meta(description="`request_id` of the `provider.request` event.")]
     items: Annotated[
         Annotated[list[PeerText], Meta(max_length=64)],
         Meta(
-            description="Peers with IP addresses, as tickets or `<id>@host:port`. For `resolve` those of the "
-            "endpoint asked for, for `rendezvous` members of the topic, otherwise none."
+            description="The peers found, as tickets or `<id>@host:port` with IP addresses, not host names. "
+            "For `resolve`: the endpoint in question. For `rendezvous`: members of the topic. For "
+            "`publish` and `admission`: leave it empty."
         ),
     ] = field(default_factory=list)
-    done: Annotated[bool, Meta(description="false: more answers to the same question follow.")] = True
+    done: Annotated[
+        bool, Meta(description="true: this is the last answer to the question. false: more answers follow.")
+    ] = True
     error: Annotated[
         Annotated[str, Meta(min_length=1, max_length=256)] | None,
         Meta(
-            description="Why the question cannot be answered, for the log; it counts as `refused`. To "
-            "`admission` it means no."
+            description="Why the question cannot be answered, for the log; the provider counts as failed "
+            "with `refused`. For `admission`: refuse the peer."
         ),
     ] = None
 
@@ -76,20 +87,26 @@ class ProviderRespondResult(Result):
 
     taken: Annotated[
         bool,
-        Meta(description="false: the question is over, by time or by others' answers; stop working on it."),
+        Meta(
+            description="false: the answer came too late, as the question has timed out or is no longer "
+            "needed. Stop working on it."
+        ),
     ]
 
 
 @rpc("provider.register")
 def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderRegisterResult:
-    """Offer to answer questions of discovery: the host's own directory, beside all other sources.
+    """Register a discovery provider: the application itself answers questions about peers.
 
-    Questions come as `provider.request` events, at most 10 s long: subscribe to them first. Without an
-    answer, or a listener, only this provider counts as failed. After a reload of the host's page register the
-    same name again: open questions are repeated. At most 8 providers.
+    It may use its own server or directory for this. Providers work in addition to the built-in sources.
+    Questions come as `provider.request` events, so subscribe to these first; answer them with
+    `provider.respond` within 10 s. A provider that does not answer does not affect the other sources. At most
+    8 providers can be registered. If the application loses its state, such as a reloaded web page, register
+    the same name again: open questions are repeated.
 
-    `admission` is asked about every stranger that dials us: an answer with `error` sends him away, any other
-    one, or none within a second, lets him in. Meanwhile he is in no topic.
+    A provider of the kind `admission` is asked about every unknown peer that connects to this node. Answer
+    with `error` to refuse the peer. Any other answer admits it, and so does no answer within 1 s. Until then
+    the peer takes part in no topic.
     """
     providers = call.server.node.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)
@@ -99,10 +116,10 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
 
 @rpc("provider.respond", errors=(InvalidPeer,))
 def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespondResult:
-    """Answer a `provider.request`, at once or bit by bit.
+    """Answer a `provider.request` event, with one or several answers.
 
-    An answer with an invalid item is refused as a whole, the error names its `index`, and the question stays
-    open. An answer that comes too late is no error.
+    If one item is invalid, the whole answer is rejected; `index` in the error details names the item, and the
+    question stays open. An answer that comes too late is not an error, see `taken`.
     """
     taken = call.server.node.providers.respond(
         params.request_id,
@@ -115,5 +132,5 @@ def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespo
 
 @rpc("provider.unregister")
 def provider_unregister(call: Call, params: ProviderUnregisterParams) -> ProviderUnregisterResult:
-    """Ask this provider nothing any more; what it still owes counts as `offline`."""
+    """Remove a provider. Its open questions count as failed with `offline`."""
     return ProviderUnregisterResult(was_registered=call.server.node.providers.unregister(params.name))

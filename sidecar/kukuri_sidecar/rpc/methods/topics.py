@@ -1,4 +1,4 @@
-"""Join, leave, publish: api.md 4.6."""
+"""Methods to join, leave, publish to and list topics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kukuri_sidecar.errors import (
     RateLimited,
     UnknownTopic,
 )
-from kukuri_sidecar.rpc.forms import (
+from kukuri_sidecar.rpc.common_types import (
     MAX_TIMEOUT_MS,
     PAGE_LIMIT,
     Cursor,
@@ -43,75 +43,95 @@ if TYPE_CHECKING:
 
 
 class RendezvousParams(Params):
-    """How to find who is in a topic."""
+    """How members of a topic find each other without knowing a peer."""
 
     schemes: Annotated[
         Annotated[list[Scheme], Meta(max_length=3)] | None,
         Meta(
-            description="`announce`: addresses in the Mainline DHT · `tracker`: ids in it, as "
-            "distributed-topic-tracker does (derive `sha512`) · `provider`: whoever registered for it. "
-            "[] for none, null: the configured ones."
+            description="`announce`: members publish their IP addresses in the Mainline DHT. `tracker`: "
+            "members publish their endpoint ids there, compatible with the Rust crate "
+            "distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. "
+            "[]: no search. null: the schemes of `rendezvous.schemes` in the configuration."
         ),
     ] = None
     secret_b64: Annotated[
         Annotated[bytes, Meta(min_length=1, max_length=256)] | None,
-        Meta(description="Only who knows the same secret is found, standard base64."),
+        Meta(
+            description="Find only members that use the same secret, in standard base64. null: everybody who "
+            "knows the topic."
+        ),
     ] = None
 
 
 class TopicJoinParams(Params):
-    """Params of `topic.join`; exactly one of `topic` and `topic_id`."""
+    """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
 
     topic: Annotated[
         Annotated[str, Meta(min_length=1, max_length=256)] | None,
-        Meta(description="A name of 1 to 256 bytes UTF-8; `derive` makes an id of it."),
+        Meta(
+            description="Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in "
+            "the same topic; upper and lower case differ."
+        ),
     ] = None
     derive: Annotated[
         Derive,
         Meta(
-            description='`blake3` of the name · `kukuri_hint`: blake3("hint/" + name) · '
-            "`sha512`: the first 32 bytes (distributed-topic-tracker)."
+            description="How the topic id is computed from the name; all members must use the same. "
+            '`blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first '
+            "32 bytes of SHA-512, as distributed-topic-tracker does."
         ),
     ] = "blake3"
-    topic_id: Annotated[TopicIdHex | None, Meta(description="The 32 bytes themselves.")] = None
+    topic_id: Annotated[TopicIdHex | None, Meta(description="The topic id itself, instead of a name.")] = None
     bootstrap: Annotated[
-        Annotated[list[PeerText], Meta(max_length=64)], Meta(description="Peers to start with.")
+        Annotated[list[PeerText], Meta(max_length=64)],
+        Meta(
+            description="Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. "
+            "Not needed if `rendezvous` can find members."
+        ),
     ] = field(default_factory=list)
     mode: Annotated[
         Mode | None,
         Meta(
-            description="`raw`: bytes as they are · `auto`: publish raw, verify and unwrap envelopes · "
-            "`signed`: only valid envelopes. null: the configured default. Fixed while joined."
+            description="`raw`: messages are plain bytes. `auto`: send plain bytes, but verify signed "
+            "messages of others. `signed`: sign every message, and accept only validly signed ones. null: "
+            "`gossip.mode` of the configuration. Cannot change while the topic is joined."
         ),
     ] = None
     max_message_bytes: Annotated[
         Annotated[int, Meta(ge=512, le=1_048_576)] | None,
-        Meta(description="Equal in the whole swarm. null: the configured default. Fixed while joined."),
+        Meta(
+            description="Maximum size of a message on the wire; all members must use the same value. null: "
+            "`gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined."
+        ),
     ] = None
     remember: Annotated[
         bool | None,
         Meta(
-            description="Join again after a restart, with the same rendezvous and its secret; "
-            "null: as it was, false at first."
+            description="true: join the topic again after a restart, with the same `rendezvous`. null: keep "
+            "the setting, which is false for a new topic."
         ),
     ] = None
     rendezvous: Annotated[
         RendezvousParams | None,
         Meta(
-            description="How to find members by the topic's name; null: as it was, at first the configured "
-            "schemes. Another one replaces it as a whole."
+            description="How to search for members. null: keep the setting, which for a new topic is the "
+            "configured one. A new value replaces the old one as a whole."
         ),
     ] = None
 
 
 class TopicJoinResult(Result):
-    """The topic is joined or being joined; progress comes as `topic.state` events."""
+    """The topic is being joined. `topic.state` events report when the first neighbour is found."""
 
-    topic_id: TopicIdHex
-    state: Annotated[TopicState, Meta(description="State right now.")]
-    mode: Annotated[Mode, Meta(description="Effective mode.")]
-    max_payload_bytes: Annotated[int, Meta(description="Largest payload `topic.publish` takes.")]
-    created: Annotated[bool, Meta(description="false: the topic was joined already.")]
+    topic_id: Annotated[TopicIdHex, Meta(description="Id of the topic, for all other calls.")]
+    state: Annotated[TopicState, Meta(description="State at this moment, see `topic.list`.")]
+    mode: Annotated[Mode, Meta(description="The mode in use.")]
+    max_payload_bytes: Annotated[
+        int, Meta(description="Maximum size of a payload for `topic.publish`, in bytes.")
+    ]
+    created: Annotated[
+        bool, Meta(description="true: the topic is new. false: it was joined or paused before.")
+    ]
 
 
 class TopicLeaveParams(Params):
@@ -119,47 +139,71 @@ class TopicLeaveParams(Params):
 
     topic_id: TopicIdHex
     forget: Annotated[
-        bool, Meta(description="false: keep the topic as `paused`; `topic.join` takes it up again.")
+        bool,
+        Meta(
+            description="true: leave the topic for good. false: pause it, so that `topic.join` can resume it "
+            "with the same settings."
+        ),
     ] = True
 
 
 class TopicLeaveResult(Result):
-    """We are not in the topic any more."""
+    """The topic is no longer joined."""
 
-    state: Annotated[TopicState, Meta(description="`left` or `paused`.")]
+    state: Annotated[TopicState, Meta(description="`left` or, with `forget: false`, `paused`.")]
 
 
 class TopicPublishParams(Params):
     """Params of `topic.publish`."""
 
     topic_id: TopicIdHex
-    payload_b64: Annotated[bytes, Meta(description="The payload, standard base64 with padding.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
     scope: Annotated[
-        Literal["swarm", "neighbors"], Meta(description="Everybody, or direct neighbours only.")
+        Literal["swarm", "neighbors"],
+        Meta(description="`swarm`: to all members. `neighbors`: only to the direct neighbours of this node."),
     ] = "swarm"
     if_isolated: Annotated[
-        Literal["error", "queue"], Meta(description="Without neighbours: fail, or wait for the first one.")
+        Literal["error", "queue"],
+        Meta(
+            description="What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. "
+            "`queue`: keep the message in memory until there is one; at most 64 per topic."
+        ),
     ] = "error"
     queue_ttl_ms: Annotated[
         int,
         Meta(
             ge=0,
             le=MAX_TIMEOUT_MS,
-            description="How long a queued message waits; a signed one 90 s at most, as signatures expire.",
+            description="How long a queued message waits at most, in milliseconds. In mode `signed` at most "
+            "90 s, because signatures expire.",
         ),
     ] = 30_000
-    confirm: Annotated[bool, Meta(description="A `topic.published` event follows.")] = False
+    confirm: Annotated[
+        bool,
+        Meta(
+            description="true: report by a `topic.published` event whether neighbours have received the "
+            "message."
+        ),
+    ] = False
 
 
 class TopicPublishResult(Result):
-    """What became of the message so far, and nothing more."""
+    """What has happened to the message so far."""
 
-    message_id: MessageIdHex
+    message_id: Annotated[
+        MessageIdHex,
+        Meta(
+            description="Id of the message, the same for all members. `topic.published` events refer to it."
+        ),
+    ]
     state: Annotated[
         Literal["accepted", "queued"],
-        Meta(description="`accepted`: handed to `neighbors` > 0 neighbours; `queued`: waits for one."),
+        Meta(
+            description="`accepted`: handed to at least one neighbour. `queued`: waiting for the first "
+            "neighbour."
+        ),
     ]
-    neighbors: Annotated[int, Meta(description="Neighbours it was handed to.")]
+    neighbors: Annotated[int, Meta(description="Number of neighbours that the message was handed to.")]
 
 
 class TopicListParams(Params):
@@ -167,7 +211,7 @@ class TopicListParams(Params):
 
     topic_ids: Annotated[
         Annotated[list[TopicIdHex], Meta(max_length=PAGE_LIMIT)] | None,
-        Meta(description="Only these; null: all."),
+        Meta(description="Only these topics; null: all."),
     ] = None
     limit: Limit = PAGE_LIMIT
     cursor: Cursor = None
@@ -177,44 +221,90 @@ class TopicInfo(Result):
     """One topic."""
 
     topic_id: TopicIdHex
-    name: Annotated[str | None, Meta(description="Name given in `topic.join`.")]
-    state: Annotated[TopicState, Meta(description="`joined` means at least one neighbour.")]
-    mode: Annotated[Mode, Meta(description="Effective mode.")]
-    path: Annotated[TopicPath | None, Meta(description="How the neighbours are reached.")]
-    neighbors: Annotated[list[EndpointIdHex], Meta(description="Gossip neighbours.")]
-    known_peers: Annotated[int, Meta(description="Members we know of.")]
-    missing_bootstrap: Annotated[
-        list[EndpointIdHex], Meta(description="Bootstrap peers that never answered.")
+    name: Annotated[
+        str | None, Meta(description="The name given to `topic.join`; null if it was joined by id.")
     ]
-    remember: Annotated[bool, Meta(description="Joined again after a restart.")]
-    max_payload_bytes: Annotated[int, Meta(description="Largest payload `topic.publish` takes.")]
-    join_attempts: Annotated[int, Meta(description="Attempts so far.")]
-    next_attempt_at_ms: Annotated[int | None, Meta(description="Unix time of the next attempt.")]
-    last_received_ms: Annotated[int | None, Meta(description="Unix time of the last message.")]
-    messages_in: Annotated[int, Meta(description="Messages delivered.")]
-    messages_out: Annotated[int, Meta(description="Messages published.")]
-    invalid: Annotated[int, Meta(description="Messages refused.")]
-    lagged: Annotated[int, Meta(description="Events of this topic the host was too slow for.")]
-    last_error: Annotated[str | None, Meta(description="Error kind of the last failure.")]
+    state: Annotated[
+        TopicState,
+        Meta(
+            description="`joining`: looking for the first neighbour. `joined`: there is at least one "
+            "neighbour. `isolated`: no neighbour at the moment; the search continues. `paused`: left with "
+            "`forget: false`."
+        ),
+    ]
+    mode: Annotated[Mode, Meta(description="The mode in use, see `topic.join`.")]
+    path: Annotated[
+        TopicPath | None,
+        Meta(
+            description="How the neighbours are connected: all `direct`, all through a `relay`, or `mixed`. "
+            "null: no neighbour."
+        ),
+    ]
+    neighbors: Annotated[
+        list[EndpointIdHex],
+        Meta(
+            description="Endpoint ids of the gossip neighbours: the members that this node exchanges "
+            "messages with directly."
+        ),
+    ]
+    known_peers: Annotated[int, Meta(description="Number of peers that this node can try as neighbours.")]
+    missing_bootstrap: Annotated[
+        list[EndpointIdHex], Meta(description="Bootstrap peers that are not connected.")
+    ]
+    remember: Annotated[bool, Meta(description="true: the topic is joined again after a restart.")]
+    max_payload_bytes: Annotated[
+        int, Meta(description="Maximum size of a payload for `topic.publish`, in bytes.")
+    ]
+    join_attempts: Annotated[
+        int, Meta(description="Number of attempts to find a neighbour since the topic was joined.")
+    ]
+    next_attempt_at_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds of the next attempt; null: none is scheduled, or one is "
+            "under way."
+        ),
+    ]
+    last_received_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds of the last received message; null: none yet."),
+    ]
+    messages_in: Annotated[int, Meta(description="Number of messages delivered to the application.")]
+    messages_out: Annotated[int, Meta(description="Number of messages sent by the application.")]
+    invalid: Annotated[
+        int, Meta(description="Number of messages that were rejected, see the event `topic.invalid`.")
+    ]
+    lagged: Annotated[
+        int,
+        Meta(
+            description="Number of events of this topic that were lost because the application read too "
+            "slowly."
+        ),
+    ]
+    last_error: Annotated[
+        str | None,
+        Meta(description="Error kind of the last failure to reach a member; null after a success."),
+    ]
 
 
 class TopicListResult(Result):
     """One page of topics, ordered by topic id."""
 
-    topics: Annotated[list[TopicInfo], Meta(description="The page.")]
+    topics: Annotated[list[TopicInfo], Meta(description="The topics of this page.")]
     cursor: Cursor
 
 
 @rpc("topic.join", errors=(InvalidPeer, ModeMismatch))
 async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
-    """Join a topic, or extend a joined one.
+    """Join a topic, or change a topic that is already joined.
 
-    Answers at once; progress is `topic.state` events. A second call adds peers and may change `rendezvous`
-    and `remember`; nothing is rebuilt. `mode` and `max_message_bytes` are fixed while joined. A paused topic
-    is taken up again with everything it was joined with, unless the call says otherwise.
+    The answer comes at once; the search for members then runs in the background and is reported by
+    `topic.state` events. Calling it again for a joined topic adds `bootstrap` peers and can change
+    `rendezvous` and `remember`, without an interruption. To change `mode` or `max_message_bytes`, leave the
+    topic first. A paused topic is resumed with its previous settings, except for those that the call sets.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
-    from kukuri_sidecar.node.topics.service import JoinRequest
+    from kukuri_sidecar.node.topics.topics import JoinRequest
 
     if (params.topic is None) == (params.topic_id is None):
         raise invalid("topic", "exactly one of topic and topic_id is expected")
@@ -245,10 +335,10 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
 
 @rpc("topic.leave", errors=(UnknownTopic,))
 async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
-    """Say goodbye and stop; without `forget` the topic is only paused.
+    """Leave a topic, or pause it with `forget: false`.
 
-    A paused topic has no neighbours, no search and no messages, and counts for `limits.topics`. What was
-    remembered over restarts still is, as paused.
+    A paused topic has no neighbours, receives no messages and does not search for members, but it still
+    counts towards `limits.topics`. If it was joined with `remember`, it is still paused after a restart.
     """
     topic_id = read_topic_id(params.topic_id, "topic_id")
     state = await call.server.node.topics.leave(topic_id, forget=params.forget)
@@ -257,13 +347,15 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
 @rpc("topic.publish", errors=(UnknownTopic, MessageTooLarge, NoNeighbors, RateLimited))
 def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
-    """Send bytes to a joined topic.
+    """Send a message to a topic.
 
-    The result promises only what it says: `accepted` means handed to `neighbors` > 0 neighbours, `queued`
-    means waiting for the first one, without durability. Sending to several topics is a batch.
+    `accepted` means that the message was handed to at least one neighbour, not that all members have received
+    it. Queued messages are only kept in memory. To send to several topics at once, use a JSON-RPC batch.
 
-    In `signed` mode it takes 50 messages a second, 100 at once, over all topics: receivers refuse more.
-    While every neighbour is behind with reading, `rate_limited` says when to try again.
+    The error `rate_limited` says in `retry_after_ms` when to try again. It comes above
+    `limits.publish_per_s`, when all neighbours are still busy with earlier messages, and in mode `signed`
+    above 50 messages per second (100 in a burst) over all topics, because receivers reject more from one
+    author.
     """
     published = call.server.node.topics.publish(
         read_topic_id(params.topic_id, "topic_id"),
@@ -280,7 +372,10 @@ def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
 
 @rpc("topic.list")
 def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
-    """List the joined and paused topics, or those in `topic_ids`; ids that are neither are left out."""
+    """List the joined and paused topics.
+
+    Ids in `topic_ids` that are neither are left out of the result.
+    """
     only = params.topic_ids
     wanted = None if only is None else [read_topic_id(x, f"topic_ids[{i}]") for i, x in enumerate(only)]
     topics = call.server.node.topics.list(wanted)

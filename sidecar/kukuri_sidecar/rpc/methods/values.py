@@ -1,4 +1,4 @@
-"""JSON values to node values and back, as far as several methods need it."""
+"""Conversions between JSON values and node values that several methods use."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from kukuri_sidecar import __version__
 from kukuri_sidecar.errors import DecodeError, InvalidParams, InvalidPeer
-from kukuri_sidecar.rpc.forms import API_VERSION, Address
+from kukuri_sidecar.rpc.common_types import API_VERSION, Address
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.events import NodeInfo
@@ -40,22 +40,22 @@ def node_info_fields(info: NodeInfo) -> dict[str, Any]:  # Any: the fields of tw
 
 
 def literal(value: str | None) -> Any:
-    """Pass a node enum's value to a Literal field. Any: a test compares the enums with the Literals."""
+    """Convert a node enum's value for a Literal field. Any: a test compares the enums with the Literals."""
     return None if value is None else str(value)
 
 
 def text(value: object | None) -> str | None:
-    """Write a value that may be absent."""
+    """Convert a value that may be absent to text."""
     return None if value is None else str(value)
 
 
 def invalid(path: str, reason: str) -> InvalidParams:
-    """Make the error for a param that its type alone does not rule out."""
+    """Create the error for a param that has the right type but an invalid value."""
     return InvalidParams(f"{path}: {reason}", path=path, reason=reason)
 
 
 def read_peer(text: str, index: int | None = None) -> PeerHint:
-    """Parse a peer; ``index`` says which one of a list. Raises InvalidPeer."""
+    """Parse a peer; ``index`` is its position in a list. Raises InvalidPeer."""
     from kukuri_sidecar.wire.ticket import parse_peer
 
     try:
@@ -90,7 +90,7 @@ def read_topic_id(text: str, path: str) -> TopicId:
 def page_of(
     items: Sequence[_ItemT], key: Callable[[_ItemT], bytes], limit: int, cursor: str | None
 ) -> tuple[list[_ItemT], str | None]:
-    """Cut one page out of ``items``, ordered by ``key``; the cursor is the last key of the page before."""
+    """Return one page of ``items``, ordered by ``key``; the cursor is the last key of the previous page."""
     try:
         after = b"" if cursor is None else bytes.fromhex(cursor)
     except ValueError:

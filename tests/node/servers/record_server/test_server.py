@@ -1,4 +1,4 @@
-"""`kukuri-sidecar serve pkarr-relay` and `serve dns` as processes, asked with foreign clients."""
+"""`kukuri-sidecar serve pkarr-relay` and `serve dns` as processes, tested with third-party clients."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def packet(secret: SecretKey = THEIRS, count: int = 1, timestamp_us: int | None 
 
 
 class Asker:
-    """One relay with its DNS server, asked from threads."""
+    """A relay with its DNS server, queried from threads."""
 
     def __init__(self, served: Served) -> None:
         self.http = served.line["addresses"][0]
@@ -108,7 +108,10 @@ async def test_what_was_put_is_given_out(asker: Asker) -> None:
 
 
 async def test_an_older_packet_is_dropped_politely(asker: Asker) -> None:
-    """As iroh-dns-server answers; with If-Match a writer hears the truth (pkarr design/relays.md)."""
+    """Like iroh-dns-server, it reports success.
+
+    With If-Match the writer gets an error (the relay specification of pkarr).
+    """
     new, old = packet(timestamp_us=2_000_000), packet(count=2, timestamp_us=1_000_000)
     assert [await asker.put(new), await asker.put(old)] == [204, 204]
     assert (await asker.request("GET", f"/{Z32}"))[2] == new.to_relay_payload()
@@ -142,7 +145,7 @@ async def test_who_writes_too_much_is_told_when_to_come_again() -> None:
         ]  # the burst
         assert [status for status, *_ in answers] == [204, 204]
         while (answer := await asker.request("PUT", f"/{Z32}", one.to_relay_payload()))[0] == 204:
-            pass  # a busy machine: so slow that it is allowed
+            pass  # a busy machine is slow enough to stay within the rate
         assert (answer[0], answer[1]["retry-after"]) == (429, "1")
         assert (await asker.request("GET", f"/{Z32}"))[0] == 200
 
@@ -158,7 +161,7 @@ async def test_records_are_found_by_dns(asker: Asker) -> None:
 
 
 def answer_of(answer: dns.message.Message, origin: str) -> list[object]:
-    """The same answer below another origin."""
+    """Return the same answer for another origin."""
     name = dns.name.from_text(f"_iroh.{Z32}.{origin}")
     (rrset,) = answer.answer
     same = rrset.copy()
@@ -167,7 +170,10 @@ def answer_of(answer: dns.message.Message, origin: str) -> list[object]:
 
 
 async def test_a_no_is_exact_so_that_resolvers_go_on(asker: Asker) -> None:
-    """RFC 8020: NXDOMAIN for a name says the same of everything below it; and who is new is found soon."""
+    """RFC 8020: NXDOMAIN for a name covers everything below it.
+
+    A short TTL lets new records be found soon.
+    """
     stranger = encode_zbase32(SecretKey(b"s" * 32).endpoint_id)
     await asker.put(packet())
     expected = {

@@ -63,7 +63,7 @@ def test_the_store_is_bounded_and_who_writes_stays(wall: Wall, count: int, kept:
     store = PacketStore(None, wall, max_packets=3)
     for key in range(count):
         store.put(packet(key, 1))
-        store.put(packet(0, 2))  # this one lives
+        store.put(packet(0, 2))  # this packet stays
     assert len(store) == kept
     assert store.get(packet(0).public_key)
     assert store.get(packet(count - 1).public_key)
@@ -73,7 +73,7 @@ def test_the_store_is_bounded_and_who_writes_stays(wall: Wall, count: int, kept:
 def test_who_is_silent_for_a_week_is_forgotten(wall: Wall) -> None:
     store = PacketStore(None, wall)
     store.put(packet(1))
-    written_ms = wall.ms - 1  # the store looked once more, for others to forget
+    written_ms = wall.ms - 1  # `put` read the clock again, to expire other packets
     wall.ms = written_ms + KEPT_MS - 2
     assert store.get(packet(1).public_key)
     assert store.get(packet(1).public_key) is None

@@ -33,7 +33,7 @@ async def flags(zone: Zone, host: str, *, by_udp: bool = True) -> int:
 
 
 async def test_forged_askers_get_little_and_true_ones_come_by_tcp() -> None:
-    """Our answers are larger than the questions: whoever writes another's address must not multiply by us."""
+    """Responses are larger than queries, so a forged source address must not turn us into an amplifier."""
     zone = Zone(PacketStore(None, wall_ms), ["a.example"])
     for _ in range(int(ANSWERS_PER_S)):
         assert await flags(zone, "192.0.2.1") & RCODE_MASK == Rcode.REFUSED
@@ -53,7 +53,7 @@ async def test_what_is_no_question_has_no_answer() -> None:
     ("label", "text", "rcode"),
     [
         (b"x", b"\1a", Rcode.NO_ERROR),
-        (b"x", b"", Rcode.NO_ERROR),  # TXT without strings: there is no such answer
+        (b"x", b"", Rcode.NO_ERROR),  # a TXT record must contain a string, so there is no record
         (b"\xe9", b"\1a", Rcode.NO_ERROR),
         (b"\xe9.", b"\1a", Rcode.NAME_ERROR),
         (b"." * 63, b"\1a", Rcode.NAME_ERROR),

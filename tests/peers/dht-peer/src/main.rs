@@ -1,8 +1,8 @@
 //! Nodes of n0-mainline, the DHT crate behind iroh's address lookup, driven by JSON lines on stdio.
 //!
-//! `dht-peer COUNT [--bootstrap IP:PORT,...] [--client]` starts COUNT nodes. The first one begins a network, or all
-//! join that of the bootstrap nodes; with `--client` they ask read-only and answer nobody. First line out: `ready`,
-//! once everybody has met somebody. Ends at EOF on stdin.
+//! `dht-peer COUNT [--bootstrap IP:PORT,...] [--client]` starts COUNT nodes. They form a new network or join that of
+//! the bootstrap nodes; with `--client` they are read-only and answer no queries. First line out: `ready`, once every
+//! node has a contact. Ends at EOF on stdin.
 
 mod net;
 #[path = "../../iroh-peer/src/output.rs"]
@@ -33,7 +33,7 @@ async fn main() {
         }
     };
     output.flush();
-    // The stdin thread may be blocked in a read that nothing can cancel.
+    // The stdin thread may be blocked in a read that cannot be cancelled.
     process::exit(code);
 }
 
@@ -75,7 +75,7 @@ async fn run(output: Output) -> Result<()> {
     Ok(())
 }
 
-/// Lines of stdin from a thread of its own; the channel ends at EOF.
+/// Read lines of stdin in a separate thread; the channel ends at EOF.
 fn read_stdin() -> UnboundedReceiver<String> {
     let (sender, receiver) = unbounded_channel();
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! The nodes and what they can be told to do.
+//! The nodes and their commands.
 
 use anyhow::{Context, Result, ensure};
 use data_encoding::HEXLOWER;
@@ -32,12 +32,12 @@ pub enum Command {
         node: usize,
         value: String,
     },
-    /// Answers `value`, null when nobody has it.
+    /// Answers `value`, null when no node has it.
     GetImmutable {
         node: usize,
         target: String,
     },
-    /// Announce `port`, or with null the one we send from.
+    /// Announce `port`, or with null the node's own port.
     Announce {
         node: usize,
         info_hash: String,
@@ -48,11 +48,11 @@ pub enum Command {
         node: usize,
         info_hash: String,
     },
-    /// What a node knows of itself and of the network.
+    /// A node's view of itself and of the network.
     Info {
         node: usize,
     },
-    /// End these nodes; their numbers stay taken.
+    /// Stop these nodes; their numbers are not reused.
     Stop {
         nodes: Vec<usize>,
     },
@@ -61,13 +61,13 @@ pub enum Command {
 pub struct Net(Vec<Option<Dht>>);
 
 impl Net {
-    /// Start `count` nodes and wait until each has met others.
+    /// Start `count` nodes and wait until each has contacts.
     pub async fn start(count: usize, mut bootstrap: Vec<String>, is_client: bool) -> Result<Self> {
         let mut nodes = Vec::new();
         let begins = bootstrap.is_empty();
         for index in 0..count {
             let mut builder = Dht::builder();
-            // Port 0, for the default is 6881 if it is free.
+            // Port 0, because the default is 6881 if that is free.
             builder.bootstrap(&bootstrap).port(0);
             if !is_client {
                 builder.server_mode();
@@ -85,7 +85,7 @@ impl Net {
         Ok(Self(nodes.into_iter().map(Some).collect()))
     }
 
-    /// Where the nodes are; they listen on every interface.
+    /// The addresses of the nodes, which listen on every interface.
     pub async fn addresses(&self) -> Result<Vec<String>> {
         let mut addresses = Vec::new();
         for node in self.0.iter().flatten() {
@@ -175,7 +175,7 @@ fn array(hex: &str) -> Result<[u8; 32]> {
     bytes(hex)?.try_into().ok().context("32 bytes expected")
 }
 
-/// An empty salt is none.
+/// An empty salt means no salt.
 fn some(salt: &[u8]) -> Option<&[u8]> {
     (!salt.is_empty()).then_some(salt)
 }

@@ -1,4 +1,4 @@
-//! Lines in: the commands and the ways a peer may be written.
+//! Input lines: the commands, and the formats of a peer's address.
 
 use anyhow::{Context, Result, bail};
 use iroh::{EndpointAddr, EndpointId};
@@ -18,7 +18,7 @@ pub enum Command {
         #[serde(default)]
         bootstrap: Vec<String>,
     },
-    /// Drop the subscription: gossip says goodbye and forgets the topic.
+    /// Drop the subscription: gossip informs the neighbors and forgets the topic.
     Leave {
         #[serde(deserialize_with = "topic")]
         topic_id: TopicId,
@@ -49,7 +49,7 @@ pub enum Command {
         #[serde(deserialize_with = "topic")]
         topic_id: TopicId,
     },
-    /// Dial on the endpoint itself, report, close with code 0 and reason `probe` after `hold_ms`.
+    /// Dial without gossip, report the result, close with code 0 and reason `probe` after `hold_ms`.
     ConnectProbe {
         peer: String,
         #[serde(default = "gossip_alpn")]
@@ -59,7 +59,7 @@ pub enum Command {
         #[serde(default)]
         hold_ms: u64,
     },
-    /// Dial on the endpoint itself and wait until the way is direct: when it was connected, and when direct, if ever.
+    /// Dial without gossip and wait for a direct path; reports the times until connected and until direct, if ever.
     Reach {
         peer: String,
         #[serde(default = "ten_seconds")]
@@ -80,7 +80,7 @@ pub enum Scope {
     Neighbors,
 }
 
-/// A parsed line: the caller's id, the command's name for the answer, and the command or what is wrong with it.
+/// A parsed line: the caller's id, the command's name for the answer, and the command or its error.
 pub struct Request {
     pub id: Value,
     pub name: String,

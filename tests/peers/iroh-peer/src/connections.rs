@@ -1,4 +1,4 @@
-//! What the endpoint itself sees: every connection after its handshake, and why it ended.
+//! The connections of the endpoint after their handshakes, and the reasons of their ends.
 
 use std::{
     collections::BTreeMap,

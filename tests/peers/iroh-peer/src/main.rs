@@ -1,12 +1,12 @@
 //! A real iroh-gossip node driven by JSON lines on stdio, for interop tests.
 //!
 //! `iroh-peer [--bind IP:PORT] [--secret-hex 64HEX] [--max-message-size N] [--dht HOST:PORT[,...]] [--mdns]`,
-//! loopback unless told otherwise; `--dht` names the bootstrap nodes of a Mainline DHT to publish in and to look
-//! peers up, `--mdns` does the same on the local network.
-//! `--publish URL`, `--pkarr URL` and `--dns IP:PORT/ORIGIN` name the pkarr relay to publish in, the one to look peers up
-//! in, and the DNS server to ask. `--relay URL` names the relay to be reachable at; `ready` then waits for it, and
-//! `--relay-only` leaves UDP out. `--relay-certificate HEX` is what the relay shows by QUIC, where it tells public addresses.
-//! `--quiet` counts messages and does not print them, for crowds that nobody reads.
+//! on loopback by default. `--dht` sets the bootstrap nodes of a Mainline DHT in which it publishes its addresses and
+//! looks up peers; `--mdns` does the same on the local network.
+//! `--publish URL` sets the pkarr relay to publish at, `--pkarr URL` and `--dns IP:PORT/ORIGIN` the pkarr relay and the
+//! DNS server to look up peers. `--relay URL` sets the home relay; `ready` then waits for it, and `--relay-only` disables
+//! UDP. `--relay-certificate HEX` is the relay's certificate for QUIC address discovery.
+//! `--quiet` counts messages without printing them, for tests with many nodes.
 //! First line out: `{"event":"ready","endpoint_id","addresses","ticket","pid","max_message_size"}`.
 //! Commands: `commands::Command`, each with an optional `id` that its `ok` or `error` carries.
 //! Events: `ready ok error neighbor_up neighbor_down received lagged left connection_up connection_down`, each with
@@ -33,8 +33,8 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{commands::Request, node::Node, node::Options, output::Output};
 
-/// Goodbyes leave within milliseconds; then upstream may drain for 3 to 6 s when it has just dialled a peer that it
-/// forgot (leaving one of two shared topics makes it forget), which no test needs at its end.
+/// Messages to the neighbors are sent within milliseconds. After that iroh may drain for 3 to 6 s if it has just
+/// dialled a peer that it forgot (leaving one of two shared topics makes it forget); no test needs to wait for that.
 const EOF_GOODBYE: Duration = Duration::from_millis(500);
 
 #[tokio::main]
@@ -57,7 +57,7 @@ async fn main() {
         }
     };
     output.flush();
-    // The stdin thread may be blocked in a read that nothing can cancel.
+    // The stdin thread may be blocked in a read that cannot be cancelled.
     process::exit(code);
 }
 
@@ -73,7 +73,7 @@ async fn run(options: Options, output: Output) -> Result<()> {
     timeout(EOF_GOODBYE, node.close()).await.unwrap_or(Ok(()))
 }
 
-/// Lines of stdin from a thread of its own; the channel ends at EOF.
+/// Read lines of stdin in a separate thread; the channel ends at EOF.
 fn read_stdin() -> UnboundedReceiver<String> {
     let (sender, receiver) = unbounded_channel();
     thread::spawn(move || {

@@ -35,12 +35,12 @@ use crate::{
     topic::{Job, Topic, What},
 };
 
-/// The gossip actor answers in microseconds; one that needs longer is stuck, which a test wants to see.
+/// The gossip actor answers in microseconds; one that needs longer is stuck, and the test must fail.
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
-/// Upstream waits up to 5 s for acknowledgements of peers that may be gone, and drains for 3 s.
+/// iroh waits up to 5 s for acknowledgements of peers that may be gone, and drains for 3 s.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// Upstream measures for 3 s which relay is near when it cannot ask by QUIC.
+/// iroh measures the relays' latencies for 3 s when they do not support QUIC.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Start-up options, see `main`.
@@ -59,7 +59,7 @@ pub struct Options {
     pub dns: Option<(SocketAddr, String)>,
     /// Publish all addresses on the local network, and look peers up there.
     pub mdns: bool,
-    /// The relay to be reachable at.
+    /// The home relay.
     pub relay: Option<String>,
     /// Use no UDP at all.
     pub relay_only: bool,
@@ -80,8 +80,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Bind one socket and nothing else: no relay, no port mapping, no lookup but gossip's own, the given addresses
-    /// and what the options ask for.
+    /// Bind one socket. Relays, port mapping and address lookup are off, except for gossip's own lookup, the given
+    /// addresses and the options.
     pub async fn start(options: Options, output: Output) -> Result<Self> {
         let lookup = MemoryLookup::new();
         let connections = Connections::new(output.clone());
@@ -160,7 +160,7 @@ impl Node {
         })
     }
 
-    /// The fields of `ready`: who and where we are.
+    /// The fields of `ready`: id and addresses.
     pub fn ready(&self) -> Value {
         let endpoint = self.router.endpoint();
         let sockets = endpoint.bound_sockets();
@@ -197,7 +197,7 @@ impl Node {
         !quit
     }
 
-    /// Say goodbye in every topic and close all connections. Does nothing the second time.
+    /// Leave every topic and close all connections. Does nothing the second time.
     pub async fn close(&mut self) -> Result<()> {
         for (_, topic) in std::mem::take(&mut self.topics) {
             topic.leave().await;

@@ -1,4 +1,4 @@
-//! Lines out: one JSON object per line on stdout, written by one thread so that no task ever waits for the reader.
+//! Output lines: one JSON object per line on stdout, written by a separate thread so that no task waits for the reader.
 
 use std::{
     io::{BufWriter, Write, stdout},

@@ -1,9 +1,9 @@
 //! n0's DNS server and the pkarr relay on free ports, for interop tests.
 //!
-//! `record-servers DIRECTORY [--bind IP] [--dht HOST:PORT[,...]] [--limit]`: the directory is where n0's server stores,
-//! `--bind` where it serves: the loopback unless told otherwise, where the pkarr relay always is. The pkarr
-//! relay keeps its records in a Mainline DHT, so it runs only where `--dht` names bootstrap nodes. `--limit` switches
-//! on the limit of PUTs that n0's public server has.
+//! `record-servers DIRECTORY [--bind IP] [--dht HOST:PORT[,...]] [--limit]`: n0's server stores its data in DIRECTORY and
+//! listens on `--bind`, loopback by default; the pkarr relay always listens on loopback. The pkarr relay stores its
+//! records in a Mainline DHT, so it runs only if `--dht` names bootstrap nodes. `--limit` enables the limit of PUTs that
+//! n0's public server has.
 //! Only line out: `{"event":"ready","iroh_url","dns","origin","relay_url"}`. Ends at EOF on stdin.
 
 use std::{

@@ -1,8 +1,8 @@
 //! n0's relay for iroh endpoints, by plain HTTP, for interop tests.
 //!
-//! `relay-server [IP:PORT [--quic]]`, a free port of the loopback unless told otherwise. With `--quic` it also tells
-//! endpoints their public address, at the default port. Only line out: `{"event":"ready","url","certificate"}`, the
-//! latter in hex and for QUIC alone. Ends at EOF on stdin.
+//! `relay-server [IP:PORT [--quic]]`, by default on a free port of loopback. With `--quic` it also provides QUIC address
+//! discovery, at the default port. Only line out: `{"event":"ready","url","certificate"}`; the certificate is in hex and
+//! used only for QUIC. Ends at EOF on stdin.
 
 use std::{env, io, net::SocketAddr};
 

@@ -1,5 +1,5 @@
-//! The crate offers no way to choose the DHT's bootstrap hosts: it always builds mainline's default client. So this
-//! program answers for the system's resolver: the default hosts are a loopback address, all others do not exist.
+//! The crate always uses mainline's default client, so the DHT's bootstrap hosts cannot be configured. Therefore this
+//! program replaces the system's resolver: the default hosts resolve to a loopback address, all others do not exist.
 
 use std::{
     ffi::{CStr, CString, c_char, c_int},
@@ -18,17 +18,17 @@ type GetAddrInfo = unsafe extern "C" fn(
     *mut *mut libc::addrinfo,
 ) -> c_int;
 
-/// From now on the public bootstrap hosts are `ip`.
+/// Let the public bootstrap hosts resolve to `ip` from now on.
 pub fn redirect(ip: &str) -> Result<()> {
     TARGET
         .set(CString::new(ip)?)
         .map_err(|_| anyhow!("redirected already"))
 }
 
-/// What std calls to look a name up: the linker prefers a program's own symbol to the C library's.
+/// The function with which std resolves names: the linker prefers a program's own symbol to the C library's.
 ///
 /// # Safety
-/// As of the C library's function, which gets the call in the end.
+/// The same as for the C library's function, to which the call is passed on.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getaddrinfo(
     node: *const c_char,

@@ -9,7 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::output::Output;
 
-/// Serve until stdin ends; `ready` carries the address.
+/// Serve until stdin ends; `ready` contains the address.
 pub async fn serve(
     bind: SocketAddrV4,
     bootstrap: Option<&String>,

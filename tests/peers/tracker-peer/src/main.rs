@@ -3,8 +3,8 @@
 //! `tracker-peer vectors` prints test vectors and ends.
 //! `tracker-peer dht [--bind IP:PORT] [--bootstrap IP:PORT]` is a Mainline DHT server of crate mainline.
 //! `tracker-peer node [--dht IP] [--lookup IP:PORT,...]` is an iroh-gossip node on loopback with `node::Command`s on
-//! stdin; wherever the crate's DHT client asks for a public bootstrap host it gets IP (the ports stay: 6881 and
-//! 25401). With `--lookup` it publishes its addresses in the DHT of these nodes and finds those of others there.
+//! stdin; the public bootstrap hosts of the crate's DHT client resolve to IP, with unchanged ports (6881 and 25401).
+//! With `--lookup` it publishes its addresses in the DHT of these nodes and looks up other peers there.
 //! First line out of the last two: `ready`. They end at EOF on stdin.
 
 mod bootstrap;
@@ -44,7 +44,7 @@ async fn main() {
         }
     };
     output.flush();
-    // The stdin thread may be blocked in a read that nothing can cancel.
+    // The stdin thread may be blocked in a read that cannot be cancelled.
     process::exit(code);
 }
 
@@ -80,7 +80,7 @@ async fn run(output: Output) -> Result<()> {
     }
 }
 
-/// Lines of stdin from a thread of its own; the channel ends at EOF.
+/// Read lines of stdin in a separate thread; the channel ends at EOF.
 fn read_stdin() -> UnboundedReceiver<String> {
     let (sender, receiver) = unbounded_channel();
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! An iroh-gossip node on loopback whose topics find their members by the crate alone.
+//! An iroh-gossip node on loopback whose topics find their members only through the crate.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -42,7 +42,7 @@ enum Command {
         topic: String,
         payload_b64: String,
     },
-    /// The records of a minute that are in the DHT, our own left out by the crate.
+    /// The records of a minute in the DHT; the crate leaves out our own.
     Records {
         topic: String,
         secret: String,
@@ -58,7 +58,7 @@ enum Command {
 }
 
 struct Node {
-    _router: Router, // accepts as long as it lives
+    _router: Router, // accepts connections until it is dropped
     gossip: Gossip,
     lookup: MemoryLookup,
     secret: SecretKey,

@@ -1,5 +1,5 @@
-"""A small pkarr relay and the DNS server of what it keeps, for networks of one's own.
+"""A small pkarr relay, and a DNS server for the records it stores, for private networks.
 
-Compatible with iroh and with pkarr's clients. Knows nothing of identities, topics or QUIC, and trusts nobody:
-what it keeps is signed, and who asks too often waits.
+Compatible with iroh and with pkarr's clients. It knows nothing of identities, topics or QUIC. Records are
+signed, so clients need no authentication; they are only rate limited.
 """

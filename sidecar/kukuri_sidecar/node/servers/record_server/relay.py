@@ -1,7 +1,7 @@
-"""What the pkarr relay answers: ``PUT`` and ``GET /<z-base-32 key>``, below ``/pkarr`` too, as iroh asks.
+"""HTTP interface of the pkarr relay: ``PUT`` and ``GET /<z-base-32 key>``, also below ``/pkarr`` for iroh.
 
-Sources: pkarr design/relays.md; iroh-dns-server 1.4.1 src/http/pkarr.rs, whose answer to an older packet is
-ours: 204, and the newer one stays.
+Sources: the relay specification of the pkarr project; iroh-dns-server 1.4.1 src/http/pkarr.rs. As there, an
+older packet is answered with 204, and the newer one stays.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from kukuri_sidecar.wire.http_date import decode_http_date, encode_http_date
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload, parse_key
 
-MAX_HOSTS = 16_384  # ours: whose writes are counted
-DEFAULT_MAX_AGE_S = 300  # pkarr's DEFAULT_MINIMUM_TTL, for packets without a text
+MAX_HOSTS = 16_384  # addresses whose writes are counted
+DEFAULT_MAX_AGE_S = 300  # pkarr's DEFAULT_MINIMUM_TTL, for packets without records
 MOST_MAX_AGE_S = 86_400  # pkarr's DEFAULT_MAXIMUM_TTL
-MAX_DIGITS = 20  # a 64-bit number has no more, and Python refuses to read thousands
+MAX_DIGITS = 20  # of a 64-bit number; Python refuses to parse thousands of digits
 CORS = {"access-control-allow-origin": "*"}
 PREFLIGHT = {
     **CORS,
@@ -34,14 +34,14 @@ PREFLIGHT = {
 
 
 class PkarrRelay:
-    """Answers requests from a store. ``puts_per_s`` is each host's; 0 for no limit."""
+    """Answers requests from a store. ``puts_per_s`` limits each client address; 0: no limit."""
 
     def __init__(self, store: PacketStore, puts_per_s: float) -> None:
         self._store = store
         self._puts = BucketPerKey(puts_per_s, 2 * puts_per_s, MAX_HOSTS) if puts_per_s else None
 
     async def answer(self, request: HttpRequest) -> HttpReply:
-        """Return the answer to one request."""
+        """Answer one request."""
         path = request.target.partition("?")[0].removeprefix("/pkarr").removeprefix("/")
         if request.method == "OPTIONS":
             return HttpReply(HTTPStatus.NO_CONTENT, headers=PREFLIGHT)
@@ -98,7 +98,7 @@ def _max_age_s(packet: SignedPacket) -> int:
 
 
 def _has_it(packet: SignedPacket, since: str | None) -> bool:
-    """Say whether the asker has this packet; one of the same second as his may be newer."""
+    """Return whether the client has this packet; within the same second, ours may be newer."""
     try:
         return since is not None and packet.timestamp_us <= decode_http_date(since) * 1_000_000
     except DecodeError:

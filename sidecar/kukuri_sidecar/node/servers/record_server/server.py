@@ -1,4 +1,4 @@
-"""The process that ``serve pkarr-relay`` and ``serve dns`` run: either server or both, over one store."""
+"""Runs ``serve pkarr-relay`` and ``serve dns``: either server, or both with one store."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ MAX_PUTS_PER_S = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class RecordServerOptions:
-    """``relay`` and ``dns`` are where to listen; None: not served."""
+    """``relay`` and ``dns`` are the addresses to listen on; None: not served."""
 
     relay: SocketAddr | None
     dns: SocketAddr | None
@@ -47,7 +47,7 @@ def check_options(
     max_packets: int = MAX_PACKETS,
     puts_per_s: int = 0,
 ) -> RecordServerOptions:
-    """Return what a command line asks for; InvalidConfig with the name of the option that is wrong."""
+    """Validate the command line options. Raises InvalidConfig with the name of the wrong one."""
     for index, origin in enumerate(origins):
         if not is_origin(origin):
             raise InvalidConfig(f"origin: {origin}: a domain name expected", field="origin", index=index)
@@ -69,7 +69,7 @@ def check_options(
 
 @dataclass(frozen=True, slots=True)
 class Listening:
-    """Where the servers are."""
+    """The bound addresses."""
 
     relay: SocketAddr | None
     dns: SocketAddr | None

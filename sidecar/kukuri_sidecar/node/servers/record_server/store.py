@@ -1,6 +1,6 @@
-"""Signed packets in an SQLite file. A relay that writes and DNS servers that read may share one.
+"""Store of signed packets in an SQLite file, which a relay and several DNS servers may share.
 
-Every call blocks on the disk: callers use a thread.
+Every call blocks on the disk: use a thread.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket
 
 MAX_PACKETS = 1_000_000  # pkarr-relay's default; about 700 MB
-KEPT_MS = 7 * 86_400_000  # iroh-dns-server's; who lives publishes every few minutes
+KEPT_MS = 7 * 86_400_000  # as iroh-dns-server; a running endpoint publishes every few minutes
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS packets (
@@ -26,30 +26,30 @@ CREATE INDEX IF NOT EXISTS packets_by_put ON packets (put_ms);
 
 
 class PacketStore:
-    """The newest packet of each key. Whose packet was put longest ago is forgotten first."""
+    """The newest packet of each key. When the store is full, the packet written longest ago is evicted."""
 
     def __init__(self, path: Path | None, wall_ms: WallMs, max_packets: int = MAX_PACKETS) -> None:
-        """Open or create the file; None keeps everything in memory. sqlite3.Error when that fails."""
+        """Open or create the file; None keeps all packets in memory. Raises sqlite3.Error."""
         self._wall_ms = wall_ms
         self._max_packets = max_packets
         self._lock = threading.Lock()
         self._db = sqlite3.connect(path or ":memory:", check_same_thread=False, isolation_level=None)
-        # A power cut may cost the last moments: their authors publish again within minutes.
+        # A power failure may lose the last writes: their endpoints publish again within minutes.
         self._db.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;" + _SCHEMA)
         self._count: int
         (self._count,) = self._db.execute("SELECT count(*) FROM packets").fetchone()
 
     def get(self, key: EndpointId) -> SignedPacket | None:
-        """Return the packet of ``key``."""
+        """Return the packet of ``key``, or None."""
         question = "SELECT signature, timestamp_us, dns FROM packets WHERE key = ? AND put_ms > ?"
         with self._lock:
             row = self._db.execute(question, (key, self._wall_ms() - KEPT_MS)).fetchone()
         return SignedPacket(key, *row) if row else None
 
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
-        """Keep ``packet`` unless a newer one is there.
+        """Store ``packet`` unless a newer one is there.
 
-        False, and nothing changes, when ``expected_us`` is given and is not the timestamp of what is there.
+        Returns False, and changes nothing, if ``expected_us`` is given and differs from the stored timestamp.
         """
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")

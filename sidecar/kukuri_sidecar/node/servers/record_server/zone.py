@@ -1,6 +1,6 @@
-"""What the DNS server answers: the TXT records of signed packets, below an origin domain.
+"""DNS interface: serves the TXT records of signed packets below an origin domain.
 
-``_iroh.<z-base-32 key>.<origin>`` is where iroh looks; other names of a packet are served as well. Source:
+iroh queries ``_iroh.<z-base-32 key>.<origin>``; other names in a packet are served as well. Source:
 iroh-dns-server 1.4.1 src/dns/node_zone_handler.rs.
 """
 
@@ -26,24 +26,24 @@ from kukuri_sidecar.wire.dns_query import (
 )
 from kukuri_sidecar.wire.pkarr import parse_key
 
-NO_TTL_S = 10  # ours: who asks a moment too early shall find the endpoint soon
-MAX_HOSTS = 16_384  # ours: whose questions are counted
-ANSWERS_PER_S = 100.0  # ours: to one host by UDP; a forged sender gets at most 60 KB/s of them
+NO_TTL_S = 10  # of negative answers: a client that asks too early must find the endpoint soon
+MAX_HOSTS = 16_384  # addresses whose queries are counted
+ANSWERS_PER_S = 100.0  # to one address by UDP; a spoofed one receives at most 60 KB/s
 
 
 class Zone:
-    """Answers questions about names below ``origins`` from a store."""
+    """Answers queries for names below ``origins`` from a store."""
 
     def __init__(self, store: PacketStore, origins: Sequence[str]) -> None:
-        """``origins`` are domain names, with a final dot or not."""
+        """``origins`` are domain names, with or without a final dot."""
         self._store = store
         self._origins = [origin.lower().removesuffix(".") for origin in origins]
         self._askers = BucketPerKey(ANSWERS_PER_S, ANSWERS_PER_S, MAX_HOSTS)
 
     async def answer(self, data: bytes, host: str, by_udp: bool) -> bytes | None:
-        """Return the answer to a message; None to what is no question.
+        """Return the answer to a message, or None if it is no query.
 
-        Who asks too much by UDP is sent to TCP, where nobody can forge where he comes from.
+        A client that exceeds the rate limit by UDP is sent to TCP, where its address cannot be spoofed.
         """
         try:
             question = decode_question(data)
@@ -58,11 +58,11 @@ class Zone:
         return encode_answer_to(question, records, rcode=rcode, zone=zone, zone_ttl_s=NO_TTL_S, by_udp=by_udp)
 
     async def _find(self, question: Question, zone: str) -> tuple[Rcode, list[TxtRecord]]:
-        """Return what there is; a name that only has others below it exists too (RFC 8020)."""
+        """Return a name's records; a name with others below it exists even without records (RFC 8020)."""
         if question.name == zone:
             return Rcode.NO_ERROR, []
         inner = question.name.removesuffix(f".{zone}")
-        if "\\" in inner:  # a dot inside a label: no endpoint has such names, and we could not write them
+        if "\\" in inner:  # a dot inside a label: no endpoint has such names, and we could not encode them
             return Rcode.NAME_ERROR, []
         try:
             key = parse_key(inner.rpartition(".")[2])
@@ -77,7 +77,5 @@ class Zone:
             return Rcode.NAME_ERROR, []
         if question.type not in (TYPE_TXT, ANY):
             return Rcode.NO_ERROR, []
-        found = [
-            one for one in records if one.name == inner and one.strings
-        ]  # DNS has no TXT without strings
+        found = [one for one in records if one.name == inner and one.strings]  # a TXT record cannot be empty
         return Rcode.NO_ERROR, [one._replace(name=question.name) for one in found]

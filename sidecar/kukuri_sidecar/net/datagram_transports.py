@@ -1,0 +1,118 @@
+"""Transports for the datagrams of a QUIC endpoint: its UDP sockets, and relays for peers behind them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+import anyio
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.errors import DialTimeout, Offline, ShuttingDown, SidecarError
+from kukuri_sidecar.net.relay_paths import Address, RelayPaths, is_relayed
+from kukuri_sidecar.net.udp import BATCH, Datagram, UdpCounters, UdpSocket, UdpSockets
+from kukuri_sidecar.wire.addr import SocketAddr
+
+MAX_DRAIN_BATCHES = 32  # about what a socket buffer of 2 MiB holds
+
+
+class DatagramTransports:
+    """The transports of one endpoint. Set ``sockets`` first; they can be replaced in operation."""
+
+    def __init__(self, relays: RelayPaths | None, on_batch: Callable[[list[Datagram]], None]) -> None:
+        self.relays = relays
+        self.sockets: UdpSockets | None = None
+        self._on_batch = on_batch
+        self._serving: dict[UdpSocket, anyio.CancelScope] = {}
+        self._tasks: TaskGroup | None = None
+
+    @property
+    def bound(self) -> tuple[SocketAddr, ...]:
+        """The addresses of the sockets."""
+        return () if self.sockets is None else tuple(udp.address for udp in self.sockets.sockets)
+
+    @property
+    def counters(self) -> UdpCounters:
+        """Counters of the sockets."""
+        return UdpCounters() if self.sockets is None else self.sockets.counters
+
+    def carried(self) -> tuple[int, int]:
+        """Return the bytes of all datagrams sent and received."""
+        udp, relays = self.counters, self.relays
+        if relays is None:
+            return udp.bytes_sent, udp.bytes_received
+        return udp.bytes_sent + relays.bytes_sent, udp.bytes_received + relays.bytes_received
+
+    def serve(self, tasks: TaskGroup) -> None:
+        """Read all sockets from now on, in tasks of this group."""
+        self._tasks = tasks
+        for udp in () if self.sockets is None else self.sockets.sockets:
+            if udp not in self._serving:
+                self._serving[udp] = scope = anyio.CancelScope()
+                tasks.start_soon(self._serve, udp, scope)
+
+    def gone(self, sockets: UdpSockets) -> list[UdpSocket]:
+        """Return our sockets that are not among ``sockets``."""
+        return [udp for udp in self.running().sockets if udp not in sockets.sockets]
+
+    def replace(self, sockets: UdpSockets) -> None:
+        """Use ``sockets`` from now on; close ours that are not among them."""
+        gone, self.sockets = self.gone(sockets), sockets
+        assert self._tasks is not None  # noqa: S101 - they serve
+        self.serve(self._tasks)
+        for udp in gone:
+            self._serving.pop(udp).cancel()
+
+    def running(self) -> UdpSockets:
+        """Return the sockets; ShuttingDown when there are none."""
+        if self.sockets is None:
+            raise ShuttingDown("the endpoint does not run")
+        return self.sockets
+
+    def reaches(self, address: Address) -> bool:
+        """Return whether datagrams to ``address`` can be sent."""
+        if is_relayed(address):
+            return self.relays is not None and self.relays.url_of(address) is not None
+        return self.running().reaches(address)
+
+    def send(self, datagrams: Sequence[Datagram]) -> list[Address]:
+        """Send by UDP or through relays; return the addresses that cannot be reached."""
+        if self.sockets is None:
+            return []
+        if self.relays is None or not self.relays.is_used:
+            return self.sockets.send(datagrams)
+        relayed = [datagram for datagram in datagrams if is_relayed(datagram[1])]
+        direct = [datagram for datagram in datagrams if not is_relayed(datagram[1])]
+        return self.sockets.send(direct) + self.relays.send(relayed)
+
+    def hold(self, *, is_held: bool) -> None:
+        """Leave datagrams in the sockets for ``drain``, or (False) read them again as they arrive."""
+        for udp in () if self.sockets is None else self.sockets.sockets:
+            udp.hold(is_held)
+
+    def drain(self) -> list[Datagram]:
+        """Return all datagrams that wait in the sockets."""
+        waiting: list[Datagram] = []
+        for udp in () if self.sockets is None else self.sockets.sockets:
+            for _ in range(MAX_DRAIN_BATCHES):
+                batch = udp.drain()
+                waiting += batch
+                if len(batch) < BATCH:
+                    break
+        return waiting
+
+    def in_words(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
+        """Put relay URLs into a dial's error, in place of the virtual addresses that stand for them."""
+        relays, tried = self.relays, list(tried)
+        if relays is None or not any(map(is_relayed, tried)):
+            return error
+        if isinstance(error, Offline) and all(map(is_relayed, tried)):
+            return next(filter(None, map(relays.error_of, tried)), error)
+        if isinstance(error, DialTimeout):
+            names = [relays.url_of(address) if is_relayed(address) else address for address in tried]
+            return DialTimeout(str(error), tried=names)
+        return error
+
+    async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
+        with scope:
+            await udp.run(self._on_batch)
+        udp.close()  # it was replaced; at shutdown the endpoint closes its sockets, after the last frames

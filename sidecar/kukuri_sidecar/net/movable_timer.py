@@ -1,0 +1,97 @@
+"""Timer for a deadline that moves often, such as that of the QUIC endpoint."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from math import inf
+
+import anyio
+
+from kukuri_sidecar.net.clock import whole_ms
+
+SLACK_S = 0.02  # a deadline that moves by less is not rescheduled, as it moves a little with every packet
+
+
+class MovableTimer:
+    """Calls one function at a movable deadline.
+
+    On asyncio a plain loop timer makes the call, because waking a task takes another loop pass.
+    """
+
+    def __init__(self) -> None:
+        self.at = inf  # when it fires, or when it last fired
+        self._book: Callable[[float], None] | None = None  # reschedules the timer while it waits
+
+    async def serve(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
+        """Call ``ring(now)`` at the time that ``due`` returns, or a little later, until cancelled.
+
+        ``due`` is called before each wait. Other tasks run between two calls, even if the next one is already
+        due.
+        """
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            await self._serve_in_scopes(due, ring)
+        else:
+            await self._serve_on(loop, due, ring)
+
+    def move(self, at: float) -> None:
+        """Move the deadline to ``at``.
+
+        If that is only a little later, ``ring`` may also be called at the old time.
+        """
+        if not self.at <= at <= self.at + SLACK_S and self._book is not None:
+            self.at = at
+            self._book(at)
+
+    async def _serve_on(
+        self, loop: asyncio.AbstractEventLoop, due: Callable[[], float], ring: Callable[[float], None]
+    ) -> None:
+        broken = loop.create_future()
+        timer: asyncio.TimerHandle | None = None
+
+        def book(at: float) -> None:
+            nonlocal timer
+            if timer is not None:
+                timer.cancel()
+            timer = None if at == inf else loop.call_at(max(whole_ms(at), loop.time()), call)
+
+        def call() -> None:
+            nonlocal timer
+            timer = self._book = None
+            try:
+                ring(loop.time())
+                self.at = due()
+            except Exception as exc:  # the task in ``serve`` must get the error, not the loop
+                if broken.done():  # that task was cancelled in this pass
+                    raise
+                broken.set_exception(exc)
+            else:
+                self._book = book
+                book(self.at)
+
+        self.at = due()
+        self._book = book
+        book(self.at)
+        try:
+            await broken
+        finally:
+            self._book = None
+            if timer is not None:
+                timer.cancel()
+
+    async def _serve_in_scopes(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
+        while True:
+            self.at = due()
+            with anyio.CancelScope(deadline=whole_ms(self.at)) as scope:
+
+                def book(at: float, scope: anyio.CancelScope = scope) -> None:
+                    scope.deadline = whole_ms(at)
+
+                self._book = book
+                try:
+                    await anyio.sleep_forever()
+                finally:
+                    self._book = None
+            ring(anyio.current_time())

@@ -1,0 +1,51 @@
+"""Default gateway of macOS, read from its routing socket (XNU's bsd/net/route.h)."""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+
+_PF_ROUTE = 17
+_MESSAGE = struct.Struct("=HBBHxxiiiiiiI56x")  # length, version, type, index, flags, addrs, pid, seq, ...
+_VERSION, _GET = 5, 4
+_DESTINATION, _GATEWAY = 1, 2  # bits of addrs
+_ANYWHERE = struct.pack("=BB14x", 16, socket.AF_INET)  # sockaddr_in: length, family, port, address
+_MAX_READS = 64  # the socket also receives the answers to other programs
+
+
+def default_gateway() -> str | None:
+    """Return the IPv4 address of the default gateway; None without one. Never blocks."""
+    size = _MESSAGE.size + len(_ANYWHERE)
+    question = _MESSAGE.pack(size, _VERSION, _GET, 0, 0, _DESTINATION, 0, 1, 0, 0, 0) + _ANYWHERE
+    try:
+        with socket.socket(_PF_ROUTE, socket.SOCK_RAW, socket.AF_INET) as kernel:
+            kernel.setblocking(False)
+            kernel.send(question)
+            for _ in range(_MAX_READS):
+                answer = kernel.recv(2048)
+                if is_answer(answer):
+                    return gateway_of(answer)
+    except OSError:  # ESRCH: there is no such route
+        pass
+    return None
+
+
+def is_answer(message: bytes) -> bool:
+    """Return whether a message answers our request; the kernel sends every message to every listener."""
+    if len(message) < _MESSAGE.size:
+        return False
+    _, _, type_, _, _, _, pid, *_ = _MESSAGE.unpack_from(message)
+    return (type_, pid) == (_GET, os.getpid())
+
+
+def gateway_of(message: bytes) -> str | None:
+    """Return the gateway of a route; None when it leads to a link, as into a VPN."""
+    addrs = _MESSAGE.unpack_from(message)[5]
+    at = _MESSAGE.size
+    if addrs & _DESTINATION:
+        at += max(4, message[at] + 3 & ~3)  # each address begins with its length, and is padded
+    address = message[at : at + 8]
+    if not addrs & _GATEWAY or len(address) < 8 or address[1] != socket.AF_INET:
+        return None
+    return socket.inet_ntoa(address[4:])

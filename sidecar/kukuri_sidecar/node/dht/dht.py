@@ -1,0 +1,330 @@
+"""The DHT service: one Mainline node per address family, on the sockets that QUIC uses too.
+
+It runs lookups and streams their findings; it knows nothing of topics or records.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.figures import DhtFigures
+from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.node.dht.findings import Finding, Findings
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.counters import DhtCounters, DhtStatus
+from kukuri_sidecar.proto.dht.events import (
+    AddNodes,
+    BootstrapWanted,
+    Cancel,
+    Command,
+    Datagram,
+    DhtEffect,
+    DhtInput,
+    ItemFound,
+    LookupFinished,
+    LookupId,
+    NetworkChanged,
+    OtherFamilyHeard,
+    PeersFound,
+    ProbeConnectivity,
+    PublicAddressVoted,
+    Reconfigure,
+    SendDatagram,
+    ValueFound,
+)
+from kukuri_sidecar.proto.dht.node import DhtCore
+from kukuri_sidecar.proto.dht.saved import SavedNode
+from kukuri_sidecar.proto.dht.storage import Storage
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_ip_literal
+
+RawDatagram = tuple[bytes, tuple[str, int]]
+
+
+class Dht:
+    """The DHT service; active while ``run`` runs, which may be started again. Call it on the event loop."""
+
+    def __init__(
+        self,
+        *,
+        config: DhtConfig,
+        bootstrap: Sequence[str],
+        timer_queue: TimerQueue,
+        rng: Rng,
+        send: Callable[[Sequence[RawDatagram]], None],
+        on_public_address: Callable[[], None],
+        saved: Mapping[bool, SavedNode],
+    ) -> None:
+        self._config = config
+        self._bootstrap = bootstrap
+        self._timer_queue = timer_queue
+        self._rng = rng
+        self._send = send
+        self._on_public_address = on_public_address
+        self._saved = saved
+        self._cores: dict[bool, DhtCore] = {}  # is_v6 -> core
+        self._public: dict[bool, tuple[str, int | None]] = {}
+        self._readers: dict[LookupId, Findings] = {}
+        self._next_lookup = 1
+        self._tasks: TaskGroup | None = None
+        self._bound: Sequence[SocketAddr] = ()
+        self._hosts: tuple[HostPort, ...] = ()
+        self._past = DhtCounters()  # of earlier cores
+
+    async def run(
+        self, bound: Sequence[SocketAddr], *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED
+    ) -> None:
+        """Join the DHT from the ``bound`` sockets and stay in it until cancelled."""
+        self._bound = bound
+        async with anyio.create_task_group() as tasks:
+            self._tasks = tasks
+            self._join()
+            try:
+                task_status.started()
+                await anyio.sleep_forever()
+            finally:
+                self._saved = self.saved()
+                self._leave()
+
+    def configure(self, config: DhtConfig, bootstrap: Sequence[str]) -> bool:
+        """Apply a changed configuration; return whether it means another DHT.
+
+        Mode and limits change at once; known nodes, stored items and running lookups stay. But another
+        ``bootstrap`` list means another DHT, as in ``DhtMemory``: we join it with a new node id and without
+        known nodes, and running lookups end as cancelled. The caller then has to announce and publish again.
+        Nodes of the old DHT that still query us are answered if we serve.
+        """
+        is_elsewhere = set(bootstrap) != set(self._bootstrap)
+        self._config, self._bootstrap = config, bootstrap
+        if is_elsewhere:
+            was_there = bool(self._cores)
+            self._leave()
+            self._saved = {}
+            if was_there:
+                self._join()
+        else:
+            for is_v6 in self._cores:
+                self._feed(is_v6, Reconfigure(config))
+        return is_elsewhere
+
+    def datagrams(self, batch: Iterable[RawDatagram]) -> None:
+        """Handle the KRPC messages in a batch of received datagrams."""
+        now = anyio.current_time()
+        for data, address in batch:
+            sender = SocketAddr(*address)
+            core = self._cores.get(sender.is_ipv6)
+            if core:
+                self._perform(sender.is_ipv6, core.handle(Datagram(sender, data), now))
+        self._arm_all()
+
+    @asynccontextmanager
+    async def lookup(self, make: Callable[[LookupId], Command]) -> AsyncIterator[AsyncIterator[Finding]]:
+        """Run a command in every address family; leaving the block cancels what still runs.
+
+        The iterator yields findings as they come and one LookupFinished per family, then it ends.
+        """
+        running: dict[LookupId, bool] = {}
+        findings = Findings(len(self._cores))
+        for is_v6 in self._cores:
+            lookup = LookupId(self._next_lookup)
+            self._next_lookup += 1
+            running[lookup] = is_v6
+            self._readers[lookup] = findings
+        try:
+            for lookup, is_v6 in running.items():
+                self._feed(is_v6, make(lookup))
+            yield findings
+        finally:
+            for lookup, is_v6 in running.items():
+                if self._readers.pop(lookup, None):
+                    self._feed(is_v6, Cancel(lookup))
+
+    def network_changed(self) -> None:
+        """Refresh the routing tables and our public address, because our interfaces have changed."""
+        self._public.clear()
+        for is_v6 in self._cores:
+            self._feed(is_v6, NetworkChanged())
+
+    def look_around(self) -> None:
+        """Query a few nodes to see whether they answer."""
+        for is_v6 in self._cores:
+            self._feed(is_v6, ProbeConnectivity())
+
+    @property
+    def silent_hosts(self) -> set[str]:
+        """Some of the hosts that were queried since the last answer of any host, and are late."""
+        return {host for core in self._cores.values() for host in core.silent_hosts}
+
+    def status(self) -> dict[bool, DhtStatus]:
+        """Return each family's counters and fill levels."""
+        now = anyio.current_time()
+        return {is_v6: core.status(now) for is_v6, core in self._cores.items()}
+
+    def figures(self) -> DhtFigures:
+        """Return the sums over both families, including the time before the service was last switched off."""
+        total, families = replace(self._past), self.status().values()
+        for status in families:
+            total += status.counters
+        return DhtFigures(
+            queries=total.queries,
+            responses=total.responses,
+            timeouts=total.timeouts,
+            errors=total.errors,
+            nodes_good=sum(status.nodes_good for status in families),
+            nodes_dubious=sum(status.nodes_dubious for status in families),
+            network_size=max((status.network_size or 0 for status in families), default=0) or None,
+            publishes_ok=total.publishes_ok,
+            publishes_failed=total.publishes_failed,
+            requests_served=total.requests_served,
+            requests_limited=total.requests_limited,
+        )
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bounds, of the fuller family: name -> (used, limit)."""
+        levels: dict[str, tuple[int, int]] = {}
+        for status in self.status().values():
+            for name, level in status.fill.items():
+                levels[f"dht_{name}"] = max(levels.get(f"dht_{name}", level), level)
+        return levels
+
+    @property
+    def has_contacts(self) -> bool:
+        """Return whether any node or bootstrap host is known."""
+        return bool(self._hosts) or any(saved.nodes for saved in self._saved.values())
+
+    def saved(self) -> dict[bool, SavedNode]:
+        """Return the state that the next run should start with."""
+        if not self._cores:
+            return dict(self._saved)
+        now = anyio.current_time()
+        return {is_v6: core.saved(now) for is_v6, core in self._cores.items()}
+
+    @property
+    def observable(self) -> tuple[str, ...]:
+        """What others can observe of us while we take part, for ``privacy.describe``."""
+        names = [host.host for host in self._hosts if not is_ip_literal(host)]
+        asked = (f"name servers see that we look up {', '.join(names)}",) if names else ()
+        return ("DHT nodes see our IP address and UDP port and the keys we look up", *asked)
+
+    @property
+    def public_addresses(self) -> tuple[SocketAddr, ...]:
+        """Our addresses as DHT nodes in different networks see them, if they agree on the port."""
+        return tuple(SocketAddr(host, port) for host, port in self._public.values() if port is not None)
+
+    @property
+    def public_ports(self) -> dict[bool, int | None]:
+        """Our port as other nodes see it, by address family; None when each sees another one."""
+        return {is_v6: port for is_v6, (_, port) in self._public.items()}
+
+    @property
+    def hosts(self) -> tuple[HostPort, ...]:
+        """The bootstrap hosts that our sockets can reach; none while the service is off."""
+        return self._hosts if self._cores else ()
+
+    def _join(self) -> None:
+        storage = Storage(self._config)
+        self._hosts = _reachable(self._bootstrap, self._bound)
+        literals = tuple(SocketAddr(*host) for host in self._hosts if is_ip_literal(host))
+        for address in self._bound:
+            is_v6 = address.is_ipv6
+            self._cores[is_v6] = DhtCore(
+                is_v6=is_v6,
+                rng=self._rng,
+                config=self._config,
+                bootstrap=[address for address in literals if address.is_ipv6 is is_v6],
+                saved=self._saved.get(is_v6),
+                storage=storage,
+            )
+        for is_v6 in self._cores:
+            self._on_deadline(is_v6, anyio.current_time())
+
+    def _leave(self) -> None:
+        """Remove the cores, which then send nothing more, and end every lookup for its reader."""
+        now = anyio.current_time()
+        cores, self._cores = self._cores, {}
+        for is_v6, core in cores.items():
+            self._past += core.status(now).counters
+            self._timer_queue.cancel((self, is_v6))
+            for lookup in tuple(self._readers):
+                ends = [one for one in core.handle(Cancel(lookup), now) if isinstance(one, LookupFinished)]
+                self._perform(is_v6, ends)
+        self._public.clear()
+
+    def _feed(self, is_v6: bool, event: DhtInput) -> None:
+        self._perform(is_v6, self._cores[is_v6].handle(event, anyio.current_time()))
+        self._arm(is_v6)
+
+    def _on_deadline(self, is_v6: bool, now: float) -> None:
+        self._perform(is_v6, self._cores[is_v6].on_deadline(now))
+        self._arm(is_v6)
+
+    def _arm(self, is_v6: bool) -> None:
+        self._timer_queue.set((self, is_v6), self._cores[is_v6].deadline(), partial(self._on_deadline, is_v6))
+
+    def _arm_all(self) -> None:
+        for is_v6 in self._cores:
+            self._arm(is_v6)
+
+    def _perform(self, is_v6: bool, effects: Iterable[DhtEffect]) -> None:
+        out: list[RawDatagram] = []
+        for effect in effects:
+            match effect:
+                case SendDatagram(to, data):
+                    out.append((data, to))
+                case ItemFound() | ValueFound() | PeersFound():
+                    self._tell(effect.lookup, effect)
+                case LookupFinished():
+                    self._tell(effect.lookup, effect)
+                    self._readers.pop(effect.lookup, None)
+                case PublicAddressVoted(host, port):
+                    self._public[is_v6] = (host, port)
+                    self._on_public_address()
+                case BootstrapWanted() if self._tasks:
+                    self._tasks.start_soon(self._resolve_bootstrap, is_v6, self._cores[is_v6])
+                case OtherFamilyHeard(addrs) if (not is_v6) in self._cores:
+                    self._feed(not is_v6, AddNodes(addrs))
+                case _:
+                    pass  # other effects: ``status`` returns mode and id
+        if out:
+            self._send(out)
+
+    def _tell(self, lookup: LookupId, finding: Finding) -> None:
+        if findings := self._readers.get(lookup):
+            findings.add(finding)
+
+    async def _resolve_bootstrap(self, is_v6: bool, core: DhtCore) -> None:
+        """Pass each host's addresses to the core once they are resolved; a dead name delays no other."""
+        found: dict[SocketAddr, None] = {}
+
+        async def resolve(host: HostPort) -> None:
+            fresh = dict.fromkeys(a for a in await resolve_host(host) if a.is_ipv6 is is_v6)
+            if fresh.keys() - found.keys() and self._cores.get(is_v6) is core:  # else the core was replaced
+                found.update(fresh)
+                self._feed(is_v6, AddNodes(tuple(found), are_bootstrap=True))
+
+        async with anyio.create_task_group() as tasks:
+            for host in self._hosts:
+                tasks.start_soon(resolve, host)
+
+
+def _reachable(bootstrap: Sequence[str], bound: Sequence[SocketAddr]) -> tuple[HostPort, ...]:
+    """Return the bootstrap hosts that our sockets can reach: from loopback only loopback."""
+    is_local = all(ipaddress.ip_address(address.host).is_loopback for address in bound)
+    hosts = []
+    for text in bootstrap:
+        with suppress(DecodeError):  # cannot happen: the configuration was validated
+            hosts.append(HostPort.parse(text))
+    return tuple(host for host in hosts if not is_local or _is_loopback(host))
+
+
+def _is_loopback(host: HostPort) -> bool:
+    return ipaddress.ip_address(host.host).is_loopback if is_ip_literal(host) else host.host == "localhost"

@@ -1,0 +1,67 @@
+"""Runs the requested checks, each as soon as the probes it needs are done."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+
+import anyio
+
+from kukuri_sidecar.node.diagnostics.advice import ADVICE
+from kukuri_sidecar.node.diagnostics.checks import CHECKS, Check, CheckVerdict, by_cause
+from kukuri_sidecar.node.diagnostics.findings import Found, Snapshot
+from kukuri_sidecar.node.diagnostics.probes import PROBES, ProbeContext
+from kukuri_sidecar.node.events import Checked
+
+_log = logging.getLogger(__name__)
+
+
+async def diagnose(
+    node: ProbeContext,
+    look: Callable[[], Snapshot],
+    told: Callable[[Checked], None],
+    *,
+    request_id: str | int | None,
+    wanted: Sequence[str] | None,
+    timeout_s: float,
+) -> list[Checked]:
+    """Run checks and return their results, the likeliest cause first. ``told`` gets each one immediately.
+
+    ``wanted`` None: every check. After the timeout, the remaining checks are judged by what is known.
+    """
+    waiting = [check for check in CHECKS if wanted is None or check.id in wanted]
+    needed = {name for check in waiting for name in check.needs}
+    found, done = Found(look()), set[str]()
+    verdicts: list[tuple[str, CheckVerdict]] = []
+
+    def result(id_: str, verdict: CheckVerdict) -> Checked:
+        advice = None if verdict.advice_id is None else ADVICE[verdict.advice_id]
+        return Checked(request_id, id_, verdict.status, verdict.evidence, verdict.advice_id, advice)
+
+    def judge(check: Check) -> None:
+        verdict = check.judge(found)
+        verdicts.append((check.id, verdict))
+        told(result(check.id, verdict))
+
+    def judge_ready(*, is_last: bool = False) -> None:
+        found.now = look()
+        for check in [one for one in waiting if is_last or one.needs <= done]:
+            waiting.remove(check)
+            judge(check)
+
+    async def probe(name: str) -> None:
+        try:
+            await PROBES[name](node, found)
+        except Exception:  # a failed probe only leaves its fact unknown
+            _log.exception("the probe %s failed", name)
+        done.add(name)
+        judge_ready()
+
+    with anyio.move_on_after(timeout_s):
+        async with anyio.create_task_group() as tasks:
+            judge_ready()
+            for name in PROBES:
+                if name in needed:
+                    tasks.start_soon(probe, name)
+    judge_ready(is_last=True)
+    return [result(id_, verdict) for id_, verdict in by_cause(verdicts)]

@@ -1,0 +1,284 @@
+"""Discovery service: races all sources to find a peer by its id, and runs a publisher for each sink."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+
+from kukuri_sidecar.errors import NoAddresses, Offline, SidecarError
+from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.node.discovery.provider import (
+    Discovered,
+    DiscoveryProvider,
+    RunnableProvider,
+    Sink,
+    disclosure_of,
+)
+from kukuri_sidecar.node.discovery.publisher import OwnData, Publication, Published, Publisher, Publishing
+from kukuri_sidecar.node.discovery.race import Race
+from kukuri_sidecar.node.events import Emit, EndpointFound
+from kukuri_sidecar.proto.backoff import backoff
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.latencies import Latencies
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId
+
+RequestId = str | int | None
+
+WITHDRAW_TIMEOUT_S = 0.8  # a sink that is switched off must be silent within one second
+RESTART_MIN_S = 1.0  # backoff of a source whose sockets fail, because the network is gone or a port taken
+RESTART_MAX_S = 60.0
+
+_log = logging.getLogger(__name__)
+
+
+class Recipe(Protocol):
+    """A ``functools.partial`` that creates a provider.
+
+    Recipes are compared by their arguments: a lambda among them would restart the provider at every change of
+    the configuration.
+    """
+
+    @property
+    def func(self) -> Callable[..., DiscoveryProvider]: ...  # noqa: D102
+    @property
+    def args(self) -> tuple[object, ...]: ...  # noqa: D102
+    @property
+    def keywords(self) -> dict[str, object]: ...  # noqa: D102
+    def __call__(self) -> DiscoveryProvider: ...  # noqa: D102
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """One discovery source as configured. With ``publishing``, our record is published there too."""
+
+    make: Recipe
+    publishing: Publishing | None = None
+
+    def is_made_like(self, other: Source) -> bool:
+        """Return whether the other source's running provider can serve this one."""
+        ours, theirs = self.make, other.make
+        return (ours.func, ours.args, ours.keywords) == (theirs.func, theirs.args, theirs.keywords)
+
+
+@dataclass(eq=False, slots=True)
+class _Running:
+    source: Source
+    provider: DiscoveryProvider
+    publisher: Publisher | None
+    unwanted: anyio.Event = field(default_factory=anyio.Event)
+    has_successor: bool = False  # another provider publishes our newer record in the same place
+
+
+@dataclass(slots=True)
+class Resolved:
+    """Merged result of all sources; each address lists the sources that reported it."""
+
+    addresses: dict[SocketAddr, list[str]] = field(default_factory=dict)
+    relay_urls: dict[str, None] = field(default_factory=dict)
+    latency_s: dict[str, float] = field(default_factory=dict)
+    source_errors: dict[str, str] = field(default_factory=dict)
+
+
+class Discovery:
+    """Set of running sources: ``use`` selects them, ``run`` keeps them alive. Other calls may come before."""
+
+    def __init__(self, own_data: OwnData, *, emit: Emit, rng: Rng, instants: Instants) -> None:
+        self._own_data = own_data
+        self._emit = emit
+        self._rng = rng
+        self._instants = instants
+        self._running: list[_Running] = []
+        self._tasks: TaskGroup | None = None
+        self.latencies: dict[str, Latencies] = {}  # source -> time until its first result
+        self.last_latency_ms: int | None = None
+
+    def use(self, sources: Sequence[Source]) -> None:
+        """Replace the set of sources.
+
+        Unchanged sources keep running, removed ones withdraw our record and stop, new ones start.
+        """
+        before, self._running = self._running, []
+        for source in sources:
+            one = next((one for one in before if one.source.is_made_like(source)), None)
+            if one and (one.publisher is None) == (source.publishing is None):
+                before.remove(one)
+                if one.publisher and source.publishing and source.publishing != one.source.publishing:
+                    one.publisher.change(source.publishing)
+                one.source = source
+            else:
+                one = self._make(source)
+                if self._tasks:
+                    self._tasks.start_soon(self._live, one)
+            self._running.append(one)
+        names = [one.provider.name for one in self._running]
+        for one in before:
+            one.has_successor = one.provider.name in names
+            one.unwanted.set()
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Keep the sources alive until cancelled."""
+        async with anyio.create_task_group() as tasks:
+            self._tasks = tasks
+            for one in self._running:
+                tasks.start_soon(self._live, one)
+            task_status.started()
+            await anyio.sleep_forever()
+
+    @property
+    def can_find(self) -> bool:
+        """Return whether any source is configured."""
+        return bool(self._running)
+
+    def provider(self, name: str) -> DiscoveryProvider | None:
+        """Return the running provider of this name."""
+        return next((one.provider for one in self._running if one.provider.name == name), None)
+
+    def disclosed(self) -> tuple[list[Published], list[str]]:
+        """Return what each sink discloses about us, and who observes our lookups (as text)."""
+        seen = [disclosure_of(one.provider).observable for one in self._running]
+        return [one.disclosed() for one in self._publishers], [text for text in seen if text]
+
+    def addresses_changed(self) -> None:
+        """Schedule a publication at each sink whose record has changed."""
+        for publisher in self._publishers:
+            publisher.changed()
+
+    def forgotten(self, sink: str) -> None:
+        """Publish to ``sink`` again soon, because it has lost our record."""
+        for publisher in self._publishers:
+            if publisher.name == sink:
+                publisher.forgotten()
+
+    async def find(
+        self, endpoint_id: EndpointId, found: Callable[[Discovered], None], timeout_s: float
+    ) -> dict[str, str]:
+        """Call ``found`` for each result until every source has finished; return the error kinds by source.
+
+        Cancelling stops the search.
+        """
+        race = Race(endpoint_id, [one.provider for one in self._running], self._note_latency)
+        await race.run(self._telling(found, None), timeout_s=timeout_s)
+        return race.errors
+
+    async def resolve(
+        self,
+        endpoint_id: EndpointId,
+        sources: Sequence[str] | None,
+        *,
+        timeout_s: float,
+        until_first: bool,
+        request_id: RequestId,
+    ) -> Resolved:
+        """Ask the ``sources`` (None: all) and merge their results. Raises NoAddresses when there are none.
+
+        Sources that are not running are reported in ``source_errors``.
+        """
+        providers = [one.provider for one in self._running]
+        chosen = [one for one in providers if sources is None or one.name in sources]
+        race = Race(endpoint_id, chosen, self._note_latency)
+        latest: dict[str, Discovered] = {}
+
+        def keep(discovered: Discovered) -> None:
+            latest[discovered.provenance] = discovered
+
+        await race.run(self._telling(keep, request_id), timeout_s=timeout_s, until_first=until_first)
+        absent = [name for name in sources or () if name not in {one.name for one in chosen}]
+        errors = race.errors | dict.fromkeys(absent, Offline.kind)
+        if not latest:
+            raise NoAddresses("no source knows where this endpoint is", source_errors=errors)
+        resolved = Resolved(latency_s=race.latency_s, source_errors=errors)
+        for source, discovered in latest.items():
+            for address in discovered.addresses:
+                resolved.addresses.setdefault(address, []).append(source)
+            resolved.relay_urls |= dict.fromkeys(discovered.relay_urls)
+        return resolved
+
+    async def publish(self, sinks: Sequence[str] | None) -> list[Publication]:
+        """Publish our record now to the ``sinks`` (None: all); sinks that do not run report ``offline``."""
+        chosen = [one for one in self._publishers if sinks is None or one.name in sinks]
+        results: dict[str, Publication] = {}
+
+        async def publish(publisher: Publisher) -> None:
+            results[publisher.name] = await publisher.publish()
+
+        async with anyio.create_task_group() as tasks:
+            for publisher in chosen:
+                tasks.start_soon(publish, publisher)
+        names = dict.fromkeys(sinks if sinks is not None else [one.name for one in chosen])
+        absent = {name: Publication(name, False, 0, Offline.kind, None) for name in names}
+        return [results.get(name, absent[name]) for name in names]
+
+    def _note_latency(self, source: str, seconds: float) -> None:
+        latencies = self.latencies.setdefault(source, Latencies())
+        latencies.add(seconds)
+        self.last_latency_ms = latencies.last_ms
+
+    @property
+    def _publishers(self) -> list[Publisher]:
+        return [one.publisher for one in self._running if one.publisher]
+
+    def _make(self, source: Source) -> _Running:
+        provider = source.make()
+        if source.publishing is None:
+            return _Running(source, provider, None)
+        assert isinstance(provider, Sink)  # noqa: S101 - sources.py pairs them
+        publisher = Publisher(
+            provider,
+            source.publishing,
+            self._own_data,
+            emit=self._emit,
+            rng=self._rng,
+            instants=self._instants,
+        )
+        return _Running(source, provider, publisher)
+
+    async def _live(self, one: _Running) -> None:
+        async with anyio.create_task_group() as life:
+            if isinstance(one.provider, RunnableProvider):
+                life.start_soon(self._keep_alive, one.provider, one.provider.name)
+            async with anyio.create_task_group() as publishing:
+                if one.publisher:
+                    publishing.start_soon(one.publisher.run)
+                    one.publisher.changed()
+                await one.unwanted.wait()
+                publishing.cancel_scope.cancel()
+            if one.publisher and not one.has_successor:
+                with anyio.move_on_after(WITHDRAW_TIMEOUT_S):
+                    await one.publisher.withdraw()
+            life.cancel_scope.cancel()
+
+    async def _keep_alive(self, provider: RunnableProvider, name: str) -> None:
+        """Run the provider and restart it when it fails: its errors must not stop the node."""
+        failures = 0
+        while True:
+            try:
+                await provider.run()
+            except (SidecarError, OSError) as exc:
+                _log.warning("discovery by %s failed and will be tried again: %s", name, exc)
+            except Exception:  # a provider's bug must not stop the node
+                _log.exception("discovery provider %s failed", name)
+            failures += 1
+            await anyio.sleep(backoff(failures, self._rng, least_s=RESTART_MIN_S, most_s=RESTART_MAX_S))
+
+    def _telling(
+        self, found: Callable[[Discovered], None], request_id: RequestId
+    ) -> Callable[[Discovered], None]:
+        def tell(discovered: Discovered) -> None:
+            self._emit(
+                EndpointFound(
+                    discovered.endpoint_id,
+                    discovered.provenance,
+                    discovered.addresses,
+                    discovered.relay_urls,
+                    request_id,
+                )
+            )
+            found(discovered)
+
+        return tell

@@ -1,0 +1,113 @@
+"""Source and sink ``provider``: merges the results of the application's and the plugins' providers."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Iterable
+from contextlib import aclosing
+from itertools import zip_longest
+from typing import TypeVar
+
+from kukuri_sidecar.errors import Offline, SidecarError
+from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, MAX_RELAYS, Disclosure, Discovered
+from kukuri_sidecar.node.providers.registry import ProviderAnswer, ProviderRegistry
+from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
+from kukuri_sidecar.wire.endpoint_info import EndpointData
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ticket import encode_ticket
+
+NAME = "provider"
+
+_ItemT = TypeVar("_ItemT")
+
+_log = logging.getLogger(__name__)
+
+
+class ProviderSource:
+    """Asks all providers in parallel. Their results are trusted like user input, private addresses too."""
+
+    def __init__(self, desk: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
+        """``keepers`` names the providers that store our ticket; another set makes another sink."""
+        self._desk = desk
+        self._own_id = own_id
+        self._keepers = keepers
+
+    @property
+    def name(self) -> str:
+        """Name of the source and sink."""
+        return NAME
+
+    def disclosure(self) -> Disclosure:
+        """What providers do with our queries is unknown to us."""
+        asked = ", ".join(self._desk.names("resolve"))
+        return Disclosure(
+            observable=f"these providers hear whom we look for: {asked}" if asked else None,
+            visible_to=f"whomever these providers tell: {', '.join(self._keepers)}",
+        )
+
+    async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
+        """Yield the merged results each time a provider adds to them.
+
+        Raises the first failure when no provider found anything.
+        """
+        addresses: dict[str, dict[SocketAddr, None]] = {}  # by provider
+        relays: dict[str, dict[str, None]] = {}
+        failures: list[SidecarError] = []
+        async with aclosing(self._desk.ask("resolve", endpoint_id)) as answers:
+            async for answer in answers:
+                if _has_failed(answer, failures):
+                    continue
+                for hint in answer.items:
+                    places = (SocketAddr(*host) for host in hint.hosts[:MAX_ADDRESSES])
+                    _add(addresses.setdefault(answer.provider, {}), places, MAX_ADDRESSES)
+                    _add(relays.setdefault(answer.provider, {}), hint.relay_urls, MAX_RELAYS)
+                if answer.items:
+                    yield Discovered(
+                        endpoint_id,
+                        _in_turn(addresses.values(), MAX_ADDRESSES),
+                        _in_turn(relays.values(), MAX_RELAYS),
+                        NAME,
+                    )
+        if failures and not addresses:
+            raise failures[0]
+
+    async def publish(self, data: EndpointData) -> int:
+        """Send our ticket to every provider that can store it; return how many did. Raises when none did."""
+        stored = 0
+        failures: list[SidecarError] = []
+        ticket = ticket_of(self._own_id, data)
+        async with aclosing(self._desk.ask("publish", self._own_id, ticket=ticket)) as answers:
+            async for answer in answers:
+                if not _has_failed(answer, failures):
+                    stored += answer.is_last
+        if not stored:
+            raise failures[0] if failures else Offline("no provider keeps our ticket any more")
+        return stored
+
+
+def ticket_of(own_id: EndpointId, data: EndpointData) -> str | None:
+    """Return a ticket with the addresses that may be shared; None if there are none."""
+    if not (data.addresses or data.relay_urls):
+        return None
+    return encode_ticket(EndpointAddr(own_id, data.addresses, data.relay_urls))
+
+
+def _has_failed(answer: ProviderAnswer, failures: list[SidecarError]) -> bool:
+    if answer.failure is None:
+        return False
+    _log.info("provider %s: %s", answer.provider, answer.failure.message)
+    failures.append(answer.failure)
+    return True
+
+
+def _add(known: dict[_ItemT, None], items: Iterable[_ItemT], most: int) -> None:
+    for item in items:
+        if len(known) < most:
+            known[item] = None
+
+
+def _in_turn(lists: Iterable[Iterable[_ItemT]], most: int) -> tuple[_ItemT, ...]:
+    """Interleave the lists up to ``most`` distinct items, so that no provider takes all places."""
+    rows = zip_longest(*lists)
+    distinct = dict.fromkeys(item for row in rows for item in row if item is not None)
+    return tuple(distinct)[:most]

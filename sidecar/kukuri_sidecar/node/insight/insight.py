@@ -1,0 +1,342 @@
+"""Observes all services for the node's metrics and health, without changing them.
+
+The owner of the node calls ``tick`` about once a second, from a timer that it has anyway.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Protocol, cast
+
+import anyio
+
+from kukuri_sidecar.figures import (
+    BandwidthFigures,
+    BootstrapFigures,
+    Component,
+    Components,
+    ConfigOrigin,
+    ConnectionFigures,
+    Figures,
+    GossipFigures,
+    Health,
+    Latency,
+    Level,
+    LookupFigures,
+    MessageHealth,
+    PeerHealth,
+    ProcessFigures,
+    RendezvousFigures,
+    RpcFigures,
+    TopicHealth,
+)
+from kukuri_sidecar.net.clock import Instants, WallMs
+from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
+from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.node.config.lower_layers import uses_dht
+from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.discovery.discovery import Discovery
+from kukuri_sidecar.node.events import Emit, HealthChanged, Online, SourceChanged, TopicState
+from kukuri_sidecar.node.insight.health import Facts, HealthWatch
+from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.reachability.home_relay import HomeRelay
+from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
+from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.latencies import Latencies
+from kukuri_sidecar.proto.tally import Tally
+from kukuri_sidecar.wire.ticket import parse_peer
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.discovery.local import LocalNetwork
+
+BANDWIDTH_S = 5.0  # averaging window: short enough to show a burst, long enough for a readable number
+SOURCES = ("dht", "dns", "pkarr", "local")
+
+Fill = Mapping[str, tuple[int, int]]
+"""Name of a bound -> (used, limit)."""
+
+
+class Bounded(Protocol):
+    """A service with bounded resources."""
+
+    def fill(self) -> Fill:
+        """Return name -> (used, limit), with the names that LimitReached uses."""
+
+
+@dataclass(frozen=True, slots=True)
+class RpcStatus:
+    """State of the connection to the application, which only the owner of the node knows."""
+
+    rpc: RpcFigures = field(default_factory=lambda: RpcFigures(0, 0, 0, 0, 0))
+    tasks: int = 0
+    loop_lag_p99_ms: int = 0
+    is_deaf: bool = False  # a write to the application is blocked
+    writes: int = 0
+    fill: Fill = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Services:
+    """The services to observe."""
+
+    settings: Settings
+    endpoint: QuicEndpoint
+    dht: Dht
+    home: HomeRelay
+    tallies: Mapping[str, Tally]
+    discovery: Discovery
+    rendezvous: Rendezvous
+    book: AddressBook
+    peers: PeerPool
+    topics: Topics
+    profile: Profile | None
+    bounded: Sequence[Bounded]
+    online: Callable[[], Online]
+    udp: UdpMonitor
+    mapping: PortMapping
+
+
+class Insight:
+    """Metrics and health of the node. The owner of the node must set ``host``."""
+
+    def __init__(
+        self, services: Services, emit: Emit, wall_ms: WallMs, before_look: Callable[[], None] = lambda: None
+    ) -> None:
+        """``before_look`` is called before each observation in ``run``, from a task."""
+        self._before_look = before_look
+        self.host: Callable[[], RpcStatus] = RpcStatus
+        self._services = services
+        self._emit = emit
+        self._instants = Instants(wall_ms)
+        self._since_ms = wall_ms()
+        self._health = HealthWatch()
+        self._rates = Rates()
+        self._due = anyio.Event()
+
+    async def run(self) -> None:
+        """Observe the services now and after every ``tick``, until cancelled."""
+        while True:
+            self._due = anyio.Event()
+            self._before_look()
+            self.observe()
+            await self._due.wait()
+
+    def tick(self) -> None:
+        """Request an observation; works outside of tasks."""
+        self._due.set()
+
+    def observe(self) -> Facts:
+        """Update the health, emit events for what changed, and return the facts it is based on."""
+        now, facts = anyio.current_time(), self.facts()
+        self._rates.note(now, self._flows())
+        changes = self._health.observe(facts, now)
+        if not changes:
+            return facts
+        judged = self._health
+        self._emit(HealthChanged(judged.overall, judged.online, changes.components))
+        for source in SOURCES:
+            if source in changes.components:
+                verdict = judged.components[source].verdict
+                self._emit(SourceChanged(source, verdict.state, verdict.detail, verdict.last_error))
+        return facts
+
+    def health(self) -> Health:
+        """Return the current health; changes since the last observation are emitted as events too."""
+        facts, judged, now = self.observe(), self._health, anyio.current_time()
+        counters = self._services.topics.counters
+        *_, received, published = self._rates.per_s(now, self._flows(), MINUTE_S)
+        return Health(
+            overall=judged.overall,
+            online=judged.online.value,
+            components=Components(
+                **{
+                    name: Component(
+                        state=shown.verdict.state,
+                        since_ms=self._instants.at_ms(shown.since, now),
+                        detail=shown.verdict.detail,
+                        last_error=shown.verdict.last_error,
+                    )
+                    for name, shown in judged.components.items()
+                }
+            ),
+            peers=PeerHealth(
+                connected=facts.connected,
+                direct=facts.connected - self._services.peers.relayed,
+                relay=self._services.peers.relayed,
+                max=facts.max_peers,
+            ),
+            topics=facts.topics,
+            messages=MessageHealth(
+                in_per_s_1m=round(received, 2),
+                out_per_s_1m=round(published, 2),
+                last_received_ms=counters.last_received_ms,
+            ),
+        )
+
+    def facts(self) -> Facts:
+        """Collect the input of the health check."""
+        services, host = self._services, self.host()
+        config, profile, dials = services.settings.config, services.profile, services.endpoint.dials
+        udp, tallies = services.endpoint.udp_counters, services.tallies
+        messages = services.topics.swarm.totals()
+        states, local = services.topics.states(), self._local()
+        return Facts(
+            online=services.online(),
+            topics=TopicHealth(
+                joined=states[TopicState.JOINED],
+                joining=states[TopicState.JOINING],
+                isolated=states[TopicState.ISOLATED],
+                paused=states[TopicState.PAUSED],
+            ),
+            connected=services.peers.connected,
+            max_peers=config.max_peers,
+            dht=services.dht.figures() if uses_dht(config) else None,
+            has_dht_contacts=services.dht.has_contacts,
+            dns=tallies["dns"] if config.enable_dns else None,
+            pkarr=tallies["pkarr"] if config.enable_pkarr else None,
+            relay=services.home.facts() if config.relay.mode != "disabled" else None,
+            local=local.facts() if local else None,
+            datagrams_sent=udp.sent,
+            datagrams_refused=udp.send_failed,
+            udp=services.udp.udp,
+            is_udp_shut_here=services.udp.is_local,
+            datagrams_received=udp.received,
+            dials_failed=sum(dials.failures.values()),
+            dial_error=dials.last_error,
+            received=messages.delivered,
+            published=messages.published,
+            limited=services.topics.counters.limited,
+            lagged=host.rpc.lagged,
+            queue_bytes=host.rpc.queue_bytes,
+            is_host_deaf=host.is_deaf,
+            writes_to_host=host.writes,
+            has_profile=profile is not None,
+            writes=profile.writes if profile else 0,
+            write_error=profile.write_error if profile else None,
+        )
+
+    def figures(self) -> Figures:
+        """Return all metrics; reading them changes none."""
+        services, host, now = self._services, self.host(), anyio.current_time()
+        dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
+        dht, held = services.dht.figures(), services.topics.swarm.held_counters
+        up, down, *_ = self._rates.per_s(now, self._flows(), BANDWIDTH_S)
+        lookups = {name: self._lookups(tally, now) for name, tally in services.tallies.items()}
+        return Figures(
+            since_ms=self._since_ms,
+            peers_discovered=services.book.discovered,
+            dht_queries=dht.queries,
+            dns_queries=lookups["dns"].queries,
+            connection_attempts=dials.attempts,
+            successful_connections=dials.successes.count,
+            discovery_latency=discovery.last_latency_ms,
+            message_count=topics.counters.delivered,
+            discovery_latency_ms={name: _latency(one) for name, one in discovery.latencies.items()},
+            dht=dht,
+            dns=lookups["dns"],
+            pkarr=lookups["pkarr"],
+            local=lookups["local"],
+            rendezvous=self._rendezvous(),
+            connections=ConnectionFigures(
+                active=services.peers.connected,
+                direct=services.peers.connected - services.peers.relayed,
+                relay=services.peers.relayed,
+                inbound=services.peers.inbound,
+                failures=dict(dials.failures),
+                handshake_p50_ms=dials.successes.percentile_ms(50),
+                handshake_p95_ms=dials.successes.percentile_ms(95),
+            ),
+            bootstrap=self._bootstrap(),
+            gossip=self._gossip(),
+            rpc=host.rpc,
+            bandwidth=BandwidthFigures(
+                up_bytes_per_s=round(up), down_bytes_per_s=round(down), delayed=held.delayed, shed=held.shed
+            ),
+            process=ProcessFigures(
+                rss_bytes=rss_bytes(),
+                cpu_ms=cpu_ms(),
+                open_fds=open_fds(),
+                tasks=host.tasks,
+                loop_lag_p99_ms=host.loop_lag_p99_ms,
+            ),
+            limits=self._limits(host.fill),
+        )
+
+    def _local(self) -> LocalNetwork | None:
+        return cast("LocalNetwork | None", self._services.discovery.provider("local"))
+
+    def _flows(self) -> tuple[int, int, int, int]:
+        """Return bytes sent and received, messages received and published."""
+        messages = self._services.topics.swarm.totals()
+        return *self._services.endpoint.carried(), messages.delivered, messages.published
+
+    def _lookups(self, tally: Tally, now: float) -> LookupFigures:
+        return LookupFigures(
+            queries=tally.queries,
+            ok=tally.ok,
+            failed=tally.failed,
+            last_ok_ms=None if tally.ok_at is None else self._instants.at_ms(tally.ok_at, now),
+        )
+
+    def _rendezvous(self) -> RendezvousFigures:
+        counters = self._services.rendezvous.counters
+        return RendezvousFigures(
+            lookups=counters.lookups,
+            candidates=counters.candidates,
+            meetings=counters.meetings,
+            announces=counters.announces,
+            merges=self._services.topics.swarm.totals().probes_answered,
+        )
+
+    def _bootstrap(self) -> BootstrapFigures:
+        effective = self._services.settings.effective
+        wanted = {parse_peer(text).endpoint_id for text in effective.config.bootstrap_peers}
+        dialed, connected = self._services.peers.reached(wanted)
+        return BootstrapFigures(
+            source=cast("ConfigOrigin", effective.origins.get("bootstrap_peers", "default")),
+            dialed=dialed,
+            connected=connected,
+        )
+
+    def _gossip(self) -> GossipFigures:
+        swarm = self._services.topics.swarm
+        totals = swarm.totals()
+        eager, lazy = swarm.tree_links()
+        return GossipFigures(
+            joins=self._services.topics.counters.joins,
+            published=totals.published,
+            received=totals.delivered,
+            duplicates=totals.duplicates,
+            invalid=totals.rejected + totals.spoofed,
+            bytes_in=swarm.traffic.bytes_in,
+            bytes_out=swarm.traffic.bytes_out,
+            eager=eager,
+            lazy=lazy,
+            grafts=totals.grafts_sent,
+            prunes=totals.prunes_sent,
+        )
+
+    def _limits(self, of_host: Fill) -> dict[str, Level]:
+        services = self._services
+        levels = dict(of_host)
+        if local := self._local():
+            levels.update(local.fill())
+        for service in services.bounded:
+            levels.update(service.fill())
+        return {name: Level(used=used, max=most) for name, (used, most) in sorted(levels.items())}
+
+
+def _latency(latencies: Latencies) -> Latency:
+    return Latency(
+        count=latencies.count,
+        p50=latencies.percentile_ms(50),
+        p95=latencies.percentile_ms(95),
+        last=latencies.last_ms,
+    )

@@ -1,0 +1,215 @@
+"""One attempt to reach a peer: dials all known addresses at once, and adds those that are found meanwhile.
+
+No source delays another: host names are resolved while addresses are dialled, and every address that a search
+finds is dialled at once.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+
+import anyio
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.errors import DialTimeout, DnsFailure, LimitReached, NoAddresses, SidecarError
+from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicEndpoint
+from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, DialRateLimit
+from kukuri_sidecar.wire.addr import HostPort, SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId
+
+HEAD_START_S = 0.25  # time for the known addresses to answer before a search starts
+HANDSHAKE_S = 1.0  # extra time before the search when one of them has answered
+MAX_PLACES = 32  # per dial: 8 from each of 4 sources, so that 3 false sources leave room for a true one
+RELAY_PATIENCE_S = 0.25  # how long only the preferred kind of path is tried, direct or relay
+FAIR_CHANCE_S = 2.0  # an address that joined less than this before a timeout is dialled again
+
+Search = Callable[[], Awaitable[dict[str, str]]]
+"""Searches all sources for the peer; returns the error kind of each source that failed."""
+
+
+class Dial:
+    """One attempt to reach a peer. ``done`` is set when it ended or the peer has dialled us meanwhile."""
+
+    def __init__(
+        self,
+        endpoint_id: EndpointId,
+        endpoint: QuicEndpoint,
+        knocks: DialRateLimit,
+        *,
+        prefers_relays: bool = False,
+        by_relay: bool = True,
+    ) -> None:
+        self.done = anyio.Event()
+        self.scope = anyio.CancelScope()
+        self.is_given_up = False
+        self.by_relay = by_relay
+        self._endpoint_id = endpoint_id
+        self._endpoint = endpoint
+        self._knocks = knocks
+        self._prefers_relays = prefers_relays
+        self._tasks: TaskGroup | None = None
+        self._sources = 0  # running tasks that may still add an address
+        self._errors: dict[str, str] = {}  # by source that found nothing
+        self._has_refused = False  # whether the rate limit rejected an address
+        self._known: dict[SocketAddr, None] = {}
+        self._waiting: list[SocketAddr] = []  # for the next QUIC dial
+        self._joined: dict[SocketAddr, float] = {}  # addresses of the current QUIC dial, and since when
+        self._idle = anyio.Event()  # set when no address is left to dial
+        self._news = anyio.Event()
+
+    async def run(
+        self,
+        alpn: str,
+        user_for: Callable[[Connection], ConnectionUser],
+        places: Iterable[tuple[HostPort, bool]],
+        search: Search | None,
+        *,
+        relay_urls: Iterable[str] = (),
+        timeout_s: float,
+        is_here: Callable[[], bool],
+    ) -> Connection | None:
+        """Dial the places, which are pairs of an address and whether it is exempt from the rate limit.
+
+        Returns None if the peer has dialled us meanwhile. ``search`` starts when no address answers soon.
+        ``timeout_s`` applies to each address. Raises NoAddresses and every error of ``QuicEndpoint.dial``.
+        """
+        connection, failure = None, None
+        async with anyio.create_task_group() as self._tasks:
+            if self._prefers_relays:
+                self.add_relays(relay_urls)
+            for host, is_trusted in places:
+                self.add(host, is_trusted=is_trusted)
+            if not self._prefers_relays:
+                self.add_relays(relay_urls)
+            if search:
+                self._sources += 1
+                self._tasks.start_soon(self._search, search)
+            try:
+                connection = await self._connect(alpn, user_for, timeout_s, is_here)
+            except SidecarError as exc:
+                failure = exc
+            self._tasks.cancel_scope.cancel()
+        self._tasks = None
+        if failure:
+            raise failure
+        return connection
+
+    def add(self, host: HostPort, *, is_trusted: bool) -> None:
+        """Add an address to the running dial; does nothing before ``run`` or after its end."""
+        if self._tasks is None:
+            return
+        with suppress(ValueError):
+            address = SocketAddr(str(ipaddress.ip_address(host.host)), host.port)
+            if address in self._known:
+                return
+            if is_trusted or self._knocks.may(address.host, anyio.current_time()):
+                self._offer_in_turn(address, is_wanted=not self._prefers_relays)
+            else:
+                self._has_refused = True
+            return
+        self._sources += 1
+        self._tasks.start_soon(self._resolve, host)
+
+    def add_relays(self, urls: Iterable[str]) -> None:
+        """Add relays to the running dial; does nothing before ``run`` or after its end."""
+        for url in urls if self._tasks and self.by_relay else ():
+            if address := self._endpoint.relay_address(self._endpoint_id, url):
+                self._offer_in_turn(address, is_wanted=self._prefers_relays)
+
+    def _offer_in_turn(self, address: SocketAddr, *, is_wanted: bool) -> None:
+        """Dial the address at once if its kind of path is preferred, else after a pause."""
+        if is_wanted or not self._known or self._tasks is None:
+            self._offer([address])
+        elif address not in self._known:
+            self._sources += 1
+            self._tasks.start_soon(self._offer_later, address)
+
+    async def _offer_later(self, address: SocketAddr) -> None:
+        with anyio.move_on_after(RELAY_PATIENCE_S):
+            await self._idle.wait()
+        self._offer([address])
+        self._end_source()
+
+    async def _resolve(self, host: HostPort) -> None:
+        addresses = await resolve_host(host)
+        if not addresses:
+            self._errors["dns"] = DnsFailure.kind
+        self._offer(addresses)
+        self._end_source()
+
+    async def _search(self, search: Search) -> None:
+        with anyio.move_on_after(HEAD_START_S):
+            await self._idle.wait()
+        if self._endpoint.is_answered(self._endpoint_id):
+            with anyio.move_on_after(HANDSHAKE_S):
+                await self._idle.wait()
+        self._errors |= await search()
+        self._end_source()
+
+    def _end_source(self) -> None:
+        self._sources -= 1
+        self._tell()
+
+    def _offer(self, addresses: Iterable[SocketAddr]) -> None:
+        for address in addresses:
+            if address in self._known or len(self._known) >= MAX_PLACES:
+                continue
+            self._known[address] = None
+            if self._joined and self._endpoint.add_addresses(self._endpoint_id, [address]):
+                self._joined[address] = anyio.current_time()
+            else:
+                self._waiting.append(address)
+                self._tell()
+
+    def _tell(self) -> None:
+        self._news.set()
+        self._news = anyio.Event()
+
+    async def _connect(
+        self,
+        alpn: str,
+        user_for: Callable[[Connection], ConnectionUser],
+        timeout_s: float,
+        is_here: Callable[[], bool],
+    ) -> Connection | None:
+        failure: SidecarError | None = None
+        while not is_here():
+            if self._waiting:
+                addresses, self._waiting = self._waiting, []
+                start = anyio.current_time()
+                self._joined = dict.fromkeys(addresses, start)
+                try:
+                    return await self._endpoint.dial(
+                        self._endpoint_id, addresses, alpn, user_for, timeout_s=timeout_s
+                    )
+                except NoAddresses:
+                    failure = NoAddresses(
+                        "no address of this peer is of a family that we have a socket of", source_errors={}
+                    )
+                except DialTimeout as exc:
+                    failure = exc
+                    late = max(start, anyio.current_time() - FAIR_CHANCE_S)
+                    self._waiting += [address for address, since in self._joined.items() if since > late]
+                except SidecarError as exc:
+                    failure = exc
+                finally:
+                    self._joined = {}
+            elif self._sources:
+                self._idle.set()
+                await self._news.wait()
+            else:
+                raise failure or self._nowhere()
+        return None
+
+    def _nowhere(self) -> SidecarError:
+        if self._has_refused:
+            return LimitReached(
+                "strangers name these addresses too often",
+                limit="dials_per_address",
+                max=HANDSHAKES_PER_MINUTE,
+                retry_at_ms=None,
+            )
+        return NoAddresses("no source knows where this peer is", source_errors=self._errors)

@@ -1,0 +1,37 @@
+"""Rate limit of handshakes with IP addresses that only third parties named.
+
+Without it, false address records could make this node flood an uninvolved host.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections import OrderedDict
+
+from kukuri_sidecar.proto.buckets import TokenBucket
+
+HANDSHAKES_PER_MINUTE = 10  # handshakes with one IP address that only third parties named
+MAX_KNOCKED = 512  # IP addresses with a token bucket; the least recently used one is evicted
+
+
+class DialRateLimit:
+    """One token bucket per IP address. Loopback has none: many nodes on one machine harm no other host."""
+
+    def __init__(self) -> None:
+        self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bound: name -> (used, limit)."""
+        return {"knocked_addresses": (len(self._buckets), MAX_KNOCKED)}
+
+    def may(self, ip: str, now: float) -> bool:
+        """Return whether another handshake with ``ip`` is allowed now, and take its token."""
+        if ipaddress.ip_address(ip).is_loopback:
+            return True
+        bucket = self._buckets.get(ip)
+        if bucket is None:
+            bucket = self._buckets[ip] = TokenBucket(HANDSHAKES_PER_MINUTE / 60, HANDSHAKES_PER_MINUTE)
+            if len(self._buckets) > MAX_KNOCKED:
+                self._buckets.popitem(last=False)
+        self._buckets.move_to_end(ip)
+        return bucket.take(now)

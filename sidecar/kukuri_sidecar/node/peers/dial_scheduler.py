@@ -1,0 +1,257 @@
+"""Scheduling of all dials: one per peer, few in parallel, with a growing backoff after failures.
+
+``node.peers.dial`` has the single dial.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from math import inf
+
+import anyio
+from anyio.abc import TaskGroup
+
+from kukuri_sidecar.errors import DnsFailure, NoAddresses, SidecarError
+from kukuri_sidecar.net.hosts import resolve_host
+from kukuri_sidecar.net.quic import Connection, ConnectionUser, LossKind, QuicEndpoint
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.events import PeerState
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.dial import Dial
+from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords, drop_forgotten
+from kukuri_sidecar.node.peers.searches import PeerSearches
+from kukuri_sidecar.node.topics.links import SIMULTANEOUS_S
+from kukuri_sidecar.proto.backoff import backoff
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId
+
+MAX_PARALLEL_DIALS = 8
+HEALTHY_DIAL_S = 1.0  # time for a running dial to succeed: three round trips on a bad link
+MEET_TIMEOUT_S = 3.0  # for the address of an unknown peer; most announces in a public DHT are stale
+REPLACE_MARGIN_S = 0.5  # the two sides see a connection established one or two round trips apart
+
+
+class DialScheduler:
+    """Runs all dials. ``established`` gets each connection, and the origin of its address if that is new."""
+
+    def __init__(
+        self,
+        *,
+        own_id: EndpointId,
+        alpn: str,
+        config: Config,
+        records: PeerRecords,
+        book: AddressBook,
+        knocks: DialRateLimit,
+        room: EvictionPolicy,
+        searches: PeerSearches,
+        rng: Rng,
+        established: Callable[[Connection, str | None], ConnectionUser],
+        announce: Callable[[EndpointId, PeerState, str | None], None],
+    ) -> None:
+        self.endpoint: QuicEndpoint | None = None
+        self.unreachable: Callable[[EndpointId, SidecarError], None] = lambda *_: None
+        self.explain: Callable[[SidecarError], SidecarError] = lambda error: error  # finds an error's cause
+        self._own_id = own_id
+        self._alpn = alpn
+        self._config = config
+        self._records = records
+        self._book = book
+        self._knocks = knocks
+        self._room = room
+        self._searches = searches
+        self._rng = rng
+        self._established = established
+        self._announce = announce
+        self._tasks: TaskGroup | None = None
+        self._slots: anyio.CapacityLimiter | None = None
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration from the next dial on."""
+        self._config = config
+
+    def open(self, tasks: TaskGroup) -> None:
+        """Start to accept dials; they run in this task group."""
+        self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
+        self._tasks = tasks
+
+    def close(self) -> None:
+        """Refuse further dials."""
+        self._tasks = None
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether ``start`` may be called."""
+        return self._tasks is not None
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bound: name -> (used, limit)."""
+        return {"parallel_dials": (self._slots.borrowed_tokens if self._slots else 0, MAX_PARALLEL_DIALS)}
+
+    def start(self, endpoint_id: EndpointId, peer: PeerRecord, *, by_relay: bool = True) -> Dial:
+        """Dial a peer that is not being dialled yet; ``unreachable`` is called if that fails.
+
+        ``by_relay=False`` tries only known direct addresses, for a peer that is already connected through a
+        relay.
+        """
+        assert self._tasks is not None  # noqa: S101 - open() comes first
+        assert self.endpoint is not None  # noqa: S101
+        prefers_relays = self._config.relay.mode == "prefer"
+        peer.dial = dial = Dial(
+            endpoint_id, self.endpoint, self._knocks, prefers_relays=prefers_relays, by_relay=by_relay
+        )
+        before = peer.connections[-1:]
+        self._tasks.start_soon(
+            self._dial, endpoint_id, peer, dial, lambda: peer.connections[-1:] not in ([], before)
+        )
+        return dial
+
+    def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+        """Handle an inbound connection of a peer that we may be dialling.
+
+        Callers that wait for the dial continue. The dial is cancelled if its connection would lose the
+        tie-break of ``topics.links``, but not if the peer may have accepted it already: a Rust node then
+        sends on that connection, and closing it would end our gossip neighbourhood.
+        """
+        if peer.dial is None:
+            return
+        peer.dial.done.set()
+        is_answered = self.endpoint is not None and self.endpoint.is_answered(endpoint_id)
+        if endpoint_id < self._own_id and not is_answered:  # the connection that the lower id dialled wins
+            peer.dial.scope.cancel()
+
+    def network_changed(self, *, lost_address: bool) -> None:
+        """Reset every backoff, because it was measured on another network, and ping all peers.
+
+        A connection can migrate only at the side that dialled it (RFC 9000 section 9). Peers that dialled us
+        may still send to an address that we have lost, so we dial them.
+        """
+        for peer in self._records.values():
+            peer.failures = 0
+            peer.retry_at = -inf
+            if lost_address and self._tasks and any(one.inbound for one in peer.connections):
+                self._tasks.start_soon(self._replace, peer.connections[-1])
+        if self.endpoint:
+            self.endpoint.ping_all()
+
+    async def meet(self, address: SocketAddr) -> EndpointId:
+        """Dial an address of an unknown peer and return its authenticated id.
+
+        Errors as of ``QuicEndpoint.dial``.
+        """
+        assert self.endpoint is not None  # noqa: S101 - open() comes first
+        assert self._slots is not None  # noqa: S101
+        async with self._slots:
+            connection = await self.endpoint.dial(
+                None,
+                [address],
+                self._alpn,
+                lambda connection: self._established(connection, "rendezvous"),
+                timeout_s=MEET_TIMEOUT_S,
+            )
+        return connection.peer
+
+    async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
+        """Dial a peer at its known addresses, unless it is connected or its running dial succeeds within 1 s.
+
+        Errors as of ``QuicEndpoint.dial``, and DnsFailure; NoAddresses when no address is known.
+        """
+        peer = self._records.get(endpoint_id)
+        if peer and peer.dial:  # it may succeed soon
+            with anyio.move_on_after(HEALTHY_DIAL_S):
+                await peer.dial.done.wait()
+        if self._is_connected(endpoint_id):
+            return
+        assert self.endpoint is not None  # noqa: S101 - open() comes first
+        hosts, addresses = self._book.hosts(endpoint_id), dict[SocketAddr, None]()
+        for host in hosts:
+            addresses |= dict.fromkeys(await resolve_host(host))
+        if hosts and not addresses:
+            raise DnsFailure("no name of this peer resolves", server=None, reason="unresolved")
+        if not self._is_connected(endpoint_id):
+            self._room.make()
+            await self.endpoint.dial(
+                endpoint_id,
+                list(addresses),
+                self._alpn,
+                lambda connection: self._established(connection, None),
+                timeout_s=timeout_s,
+            )
+
+    def _is_connected(self, endpoint_id: EndpointId) -> bool:
+        peer = self._records.get(endpoint_id)
+        return peer is not None and bool(peer.connections)
+
+    async def _replace(self, connection: Connection) -> None:
+        """Dial a peer that dialled us, so late that neither side takes it for a simultaneous dial."""
+        due = connection.established_at + SIMULTANEOUS_S + REPLACE_MARGIN_S
+        await anyio.sleep(max(0.0, due - anyio.current_time()))
+        peer = self._records.get(connection.peer)
+        if peer and not peer.dial and peer.connections and peer.connections[-1] is connection:
+            self.start(connection.peer, peer)
+
+    async def _dial(
+        self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
+    ) -> None:
+        """Dial until the peer is connected, no matter which side dialled."""
+        failure: SidecarError | None = None
+        try:
+            with dial.scope:
+                connection = await self._try_to_dial(endpoint_id, peer, dial, is_here)
+                if connection and dial.is_given_up:  # it was established just before the cancellation
+                    connection.close(0, "dial cancelled")
+        except SidecarError as exc:
+            failure = self.explain(exc).to_keep()
+        finally:
+            peer.dial = None
+            dial.done.set()
+        if peer.connections:  # the peer may have dialled us meanwhile
+            peer.failures = 0
+            return
+        if failure is None:  # cancelled, or the connection has closed already
+            if dial.scope.cancelled_caught:
+                self._announce(endpoint_id, PeerState.DISCONNECTED, LossKind.LOCAL)
+            drop_forgotten(self._records, endpoint_id, peer)
+            return
+        peer.failures += 1
+        peer.last_error = failure
+        connect = self._config.connect
+        peer.retry_at = anyio.current_time() + backoff(
+            peer.failures,
+            self._rng,
+            least_s=connect.backoff_min_ms / 1000,
+            most_s=connect.backoff_max_ms / 1000,
+        )
+        self._announce(endpoint_id, PeerState.DISCONNECTED, failure.kind)
+        self.unreachable(endpoint_id, failure)
+        drop_forgotten(self._records, endpoint_id, peer)
+
+    async def _try_to_dial(
+        self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
+    ) -> Connection | None:
+        """Return the connection, or None if the peer has dialled us meanwhile."""
+        assert self._slots is not None  # noqa: S101 - open() comes first
+        async with self._slots:
+            if is_here():
+                return None
+            can_search = dial.by_relay and self._searches.may_begin(peer)
+            hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
+            relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
+            if not (hosts or relays or can_search):
+                raise NoAddresses("nothing dialable is known for this peer", source_errors={})
+            if not peer.connections:  # else the dial is for another path to a connected peer
+                self._room.make()
+                self._announce(endpoint_id, PeerState.CONNECTING, None)
+            return await dial.run(
+                self._alpn,
+                lambda connection: self._established(connection, None),
+                [(host, self._book.is_vouched_for(endpoint_id, host)) for host in hosts],
+                partial(self._searches.run, endpoint_id, peer) if can_search else None,
+                relay_urls=relays,
+                timeout_s=self._config.connect.timeout_ms / 1000,
+                is_here=is_here,
+            )

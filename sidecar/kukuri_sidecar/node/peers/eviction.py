@@ -1,0 +1,136 @@
+"""Eviction policy of a full connection pool: never a peer that we dialled or the application chose."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+import anyio
+
+from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.records import PeerRecords
+from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+RESERVED_SLOTS = 8  # reserved for chosen peers: while they are fewer, our own dials may evict others
+RESERVED_SLOT_DIVISOR = 5  # in a small pool only one place in five is reserved
+GRACE_S = 30.0  # a new peer is not evicted earlier, unless a reserved place is needed
+CROWDED_S = 10.0  # how often a full pool evicts a peer that no topic uses
+
+
+@dataclass(frozen=True, slots=True)
+class EvictionCandidate:
+    """A connected peer. ``is_chosen``: we dialled it, or the host wants it or has pinned it."""
+
+    endpoint_id: EndpointId
+    is_chosen: bool
+    topics: int
+    since: float
+    weight: int = 0  # set by the application
+    score: float = 0.0  # our rating of its behaviour
+
+
+def choose_eviction(
+    guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool
+) -> EndpointId | None:
+    """Return the peer to disconnect, None when all may stay. Chosen peers always stay.
+
+    A peer that no topic uses may be evicted after ``GRACE_S``. One that topics use may be evicted only
+    ``for_us``, that is for a dial of our own, while chosen peers hold fewer than the reserved places. The
+    grace period does not count then, or many simultaneous inbound peers could keep us from dialling anyone.
+
+    Evicted first is the lowest sum of weight and negative score, then the fewest topics, the lowest score,
+    the newest.
+    """
+    ours = sum(guest.is_chosen for guest in guests)
+    is_our_place = for_us and ours < min(RESERVED_SLOTS, max_peers // RESERVED_SLOT_DIVISOR)
+    leaving = [
+        guest
+        for guest in guests
+        if not guest.is_chosen and (is_our_place or (now >= guest.since + GRACE_S and not guest.topics))
+    ]
+    worst = min(leaving, key=_worth, default=None)
+    return worst.endpoint_id if worst else None
+
+
+def _worth(guest: EvictionCandidate) -> tuple[float, int, float, float]:
+    return guest.weight + min(0.0, guest.score), guest.topics, guest.score, -guest.since
+
+
+class EvictionPolicy:
+    """Keeps the pool within ``max_peers`` by disconnecting peers."""
+
+    def __init__(self, *, config: Config, records: PeerRecords, reputation: Reputation) -> None:
+        self.topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
+        self._config = config
+        self._records = records
+        self._reputation = reputation
+        self._crowded = anyio.Event()
+
+    @property
+    def taken(self) -> int:
+        """Number of peers with a live connection."""
+        return sum(bool(peer.connections) for peer in self._records.values())
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration; peers beyond a lower ``max_peers`` are disconnected."""
+        self._config = config
+        connected = {endpoint_id: peer for endpoint_id, peer in self._records.items() if peer.connections}
+
+        def value(endpoint_id: EndpointId) -> tuple[bool, tuple[float, int, float, float]]:
+            return connected[endpoint_id].is_for_host, _worth(self._guest(endpoint_id))
+
+        surplus = max(0, len(connected) - config.max_peers)
+        evictable = [peer for peer in connected if not self._reputation.opinions.of(peer).pinned]
+        for endpoint_id in sorted(evictable, key=value)[:surplus]:
+            self._send_away(endpoint_id)
+
+    def entered(self) -> None:
+        """Record that another peer is connected."""
+        if self.taken >= self._config.max_peers:
+            self._crowded.set()
+
+    def make(self) -> None:
+        """Make room for a dial of our own; a full pool evicts an inbound peer.
+
+        Raises LimitReached when no peer may be evicted.
+        """
+        most = self._config.max_peers
+        if self.taken >= most and not self._displace(for_us=True):
+            raise LimitReached(
+                "as many peers as allowed are connected", limit="max_peers", max=most, retry_at_ms=None
+            )
+
+    async def run(self) -> None:
+        """Keep room for new peers: while the pool is full, evict peers that no topic uses."""
+        while True:
+            await self._crowded.wait()
+            while self.taken >= self._config.max_peers:
+                self._displace(for_us=False)
+                await anyio.sleep(CROWDED_S)
+            self._crowded = anyio.Event()
+
+    def _displace(self, *, for_us: bool) -> bool:
+        """Disconnect one peer if one may be evicted; return whether there was one."""
+        guests = [self._guest(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections]
+        leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
+        if leaving:
+            self._send_away(leaving)
+        return leaving is not None
+
+    def _guest(self, endpoint_id: EndpointId) -> EvictionCandidate:
+        peer, standing = self._records[endpoint_id], self._reputation.of(endpoint_id)
+        came_by_itself = all(connection.inbound for connection in peer.connections)
+        return EvictionCandidate(
+            endpoint_id,
+            is_chosen=peer.is_for_host or standing.opinion.pinned or not came_by_itself,
+            topics=len(self.topics_of(endpoint_id)),
+            since=peer.connections[0].established_at,
+            weight=standing.opinion.weight,
+            score=standing.score,
+        )
+
+    def _send_away(self, endpoint_id: EndpointId) -> None:
+        for connection in list(self._records[endpoint_id].connections):
+            connection.close(0, "making room")

@@ -1,0 +1,152 @@
+"""Hole punching: two sidecars that share only a relay exchange addresses and ping each other simultaneously.
+
+Only the side that dialled can migrate a connection (RFC 9000 section 9), so only that side starts. Nothing is
+sent, and no address disclosed, unless ``relay.mode`` is ``fallback`` and ``gossip.announce_capabilities`` is
+on.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Iterable
+
+import anyio
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.net.connection import Connection
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.discovery.provider import worth_a_dial
+from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.quic.punching import Punching, PunchPing, Say, Step
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
+from kukuri_sidecar.wire.ids import EndpointId
+
+NUDGE = 0  # message number of a request that belongs to no attempt
+MAX_MIRRORS = 3  # peers asked at once for our address as they see it, and answers kept
+
+
+class HolePuncher:
+    """Runs one ``Punching`` per relayed connection and collects our own address as peers see it."""
+
+    def __init__(self, config: Config, knocks: DialRateLimit, timer_queue: TimerQueue) -> None:
+        self.own_addresses: Callable[[], Iterable[SocketAddr]] = tuple
+        self.connections: Callable[[], Iterable[Connection]] = tuple
+        self._knocks = knocks
+        self._timer_queue = timer_queue
+        self._punchings: dict[Connection, Punching] = {}
+        self._mirrors: dict[Connection, None] = {}  # peers that were asked for our address, each once
+        self._seen: dict[EndpointId, SocketAddr] = {}  # our address as each of them sees it
+        self.configure(config)
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration."""
+        self._is_on = config.relay.mode == "fallback" and config.gossip.announce_capabilities
+        if not self._is_on:
+            for connection in list(self._punchings):
+                self.end(connection)
+
+    def begin(self, connection: Connection) -> None:
+        """Look for a direct path to a peer that we dialled through a relay."""
+        if self._is_on and connection.path == "relay":
+            self._look_in_mirrors()
+            punching = self._punchings.setdefault(connection, Punching())
+            self._take(connection, punching.begin(anyio.current_time()))
+
+    def end(self, connection: Connection) -> None:
+        """Stop, because the connection has a direct path now or has closed."""
+        self._mirrors.pop(connection, None)
+        if self._punchings.pop(connection, None):
+            self._timer_queue.cancel((self, connection))
+
+    def is_mutual(self, connection: Connection) -> bool:
+        """Return whether the peer takes part, as every sidecar does that has hole punching enabled."""
+        punching = self._punchings.get(connection)
+        return punching is not None and punching.is_mutual
+
+    def network_changed(self) -> None:
+        """Start over, because our addresses have changed."""
+        self._seen.clear()
+        self._mirrors.clear()
+        self._begin_anew()
+
+    def noted(self, connection: Connection, data: bytes) -> None:
+        """Handle a QUIC datagram with a peer's addresses; a false one costs a few pings at most."""
+        if not self._is_on:
+            return
+        try:
+            message = decode_whereabouts(data)
+        except DecodeError:
+            return
+        if connection.path == "direct":
+            self._mirror(connection, message)
+            return
+        now = anyio.current_time()
+        punching = self._punchings.setdefault(connection, Punching())
+        if message.is_answer:
+            self._take(connection, punching.answered(message.number, self._allowed(message, now), now))
+        elif punching.may_be_asked(now):
+            if connection.inbound:
+                self._look_in_mirrors()
+                self._take(connection, punching.asked(message.number, self._allowed(message, now), now))
+            else:
+                self.begin(connection)
+
+    def _begin_anew(self) -> None:
+        for connection in list(self._punchings):
+            if connection.inbound:
+                self._say(connection, Say(NUDGE, is_answer=False))
+            else:
+                self.begin(connection)
+
+    def _take(self, connection: Connection, steps: Iterable[Step]) -> None:
+        for step in steps:
+            match step:
+                case Say():
+                    self._say(connection, step)
+                case PunchPing(addresses):
+                    connection.try_addresses(addresses, is_mutual=True)
+        if punching := self._punchings.get(connection):
+            self._timer_queue.set(
+                (self, connection),
+                punching.deadline(),
+                lambda now: self._take(connection, punching.on_deadline(now)),
+            )
+
+    def _say(self, connection: Connection, step: Say) -> None:
+        addresses = tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
+        message = HolePunchMessage(step.number, step.is_answer, None, addresses)
+        connection.send_note(encode_whereabouts(message))
+
+    def _allowed(self, message: HolePunchMessage, now: float) -> tuple[SocketAddr, ...]:
+        """Return the addresses that may be pinged: rate limited, and no private ones of foreign networks."""
+        addresses = worth_a_dial(message.addresses, self.own_addresses())
+        hosts = {host: self._knocks.may(host, now) for host in dict.fromkeys(one.host for one in addresses)}
+        return tuple(address for address in addresses if hosts[address.host])
+
+    # --- our own address as peers see it ------------------------------------------------------------------
+
+    def _look_in_mirrors(self) -> None:
+        """Ask peers with public addresses for ours, unless it is known; plain iroh nodes do not answer."""
+        if self._seen or any(map(_is_global, self.own_addresses())):
+            return
+        others = (one for one in self.connections() if one not in self._mirrors)
+        there = [one for one in others if one.address and _is_global(one.address)]
+        for connection in there[:MAX_MIRRORS]:
+            self._mirrors[connection] = None
+            connection.send_note(encode_whereabouts(HolePunchMessage(NUDGE, is_answer=False)))
+
+    def _mirror(self, connection: Connection, message: HolePunchMessage) -> None:
+        if not message.is_answer:
+            answer = HolePunchMessage(message.number, is_answer=True, seen=connection.address)
+            connection.send_note(encode_whereabouts(answer))
+        elif message.seen and _is_global(message.seen) and len(self._seen) < MAX_MIRRORS:
+            is_news = message.seen not in self._seen.values()
+            self._seen[connection.peer] = message.seen
+            if is_news:
+                self._begin_anew()
+
+
+def _is_global(address: SocketAddr) -> bool:
+    return ipaddress.ip_address(address.host).is_global

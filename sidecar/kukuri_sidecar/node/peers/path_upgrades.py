@@ -1,0 +1,123 @@
+"""Moves live connections to a better path: from a relay to a direct one, or as ``relay.mode`` prefers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import anyio
+
+from kukuri_sidecar.net.quic import Connection, QuicEndpoint
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
+from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
+from kukuri_sidecar.node.topics.links import SIMULTANEOUS_S
+from kukuri_sidecar.proto.backoff import backoff
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.ids import EndpointId
+
+LOOK_S, LOOK_MOST_S = 2.5, 30.0  # shortest and longest pause between two attempts for a peer
+REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5  # the two sides see the connection established at different times
+REPLACE_MOST_S = 300.0  # longest pause between two dials of a peer that reached us through a relay
+SILENT_S = 7.0  # a heartbeat and its answer are missing; a relay may still reach the peer
+
+
+class PathUpgrades:
+    """Looks for better paths while connections live; idle as long as no connected peer has a relay."""
+
+    def __init__(
+        self,
+        *,
+        config: Config,
+        records: PeerRecords,
+        book: AddressBook,
+        knocks: DialRateLimit,
+        punches: HolePuncher,
+        rng: Rng,
+        dial_directly: Callable[[EndpointId, PeerRecord], object],
+    ) -> None:
+        self.endpoint: QuicEndpoint | None = None
+        self._config = config
+        self._records = records
+        self._book = book
+        self._knocks = knocks
+        self._punches = punches
+        self._dial_directly = dial_directly
+        self._rng = rng
+        self._has_relayed = anyio.Event()
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration, also to live connections."""
+        self._config = config
+        self.look_at_all()
+
+    def look_at_all(self) -> None:
+        """Look for a better path to every connected peer."""
+        for endpoint_id, peer in self._records.items():
+            if peer.connections:
+                self.look(endpoint_id, peer, at_once=True)
+
+    def established(self, connection: Connection) -> None:
+        """Watch a new connection if its peer has relays."""
+        if self._book.relays(connection.peer) or connection.path == "relay":
+            self._has_relayed.set()
+        if connection.path == "relay" and not connection.inbound:
+            self.look(connection.peer, self._records[connection.peer], at_once=True)
+
+    async def run(self) -> None:
+        """Try direct addresses of relayed peers, and relays of peers that fell silent, until cancelled."""
+        while True:
+            await self._has_relayed.wait()
+            connected = [(peer_id, peer) for peer_id, peer in self._records.items() if peer.connections]
+            for endpoint_id, peer in connected:
+                self.look(endpoint_id, peer)
+            if not any(self._book.relays(peer_id) or peer.path == "relay" for peer_id, peer in connected):
+                self._has_relayed = anyio.Event()
+            await anyio.sleep(LOOK_S)
+
+    def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
+        """Try paths of the preferred kind, or of the other kind when the current path is silent.
+
+        The pause between attempts grows; ``at_once`` skips it.
+        """
+        mode, connection, now = self._config.relay.mode, peer.connections[-1], anyio.current_time()
+        if mode in ("disabled", "only") or self.endpoint is None:
+            return
+        if connection.inbound:  # only the side that dialled can migrate (RFC 9000 section 9)
+            self._replace(endpoint_id, peer, connection, now)
+            return
+        wanted = "relay" if mode == "prefer" else "direct"
+        if now < connection.heard_at + SILENT_S:
+            if connection.path == wanted:
+                peer.looks = 0
+                return
+            if now < peer.look_at and not at_once:
+                return
+            peer.looks = 1 if at_once else peer.looks + 1
+            peer.look_at = now + backoff(peer.looks, self._rng, least_s=LOOK_S, most_s=LOOK_MOST_S)
+        if connection.path == "relay":
+            connection.try_addresses(
+                SocketAddr(*host)
+                for host in self._book.hosts(endpoint_id)
+                if is_ip_literal(host)
+                and (self._book.is_vouched_for(endpoint_id, host) or self._knocks.may(host.host, now))
+            )
+            self._punches.begin(connection)
+        else:
+            relays = (self.endpoint.relay_address(endpoint_id, url) for url in self._book.relays(endpoint_id))
+            connection.try_addresses(address for address in relays if address)
+
+    def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
+        """Dial a plain iroh node that reached us through a relay, since it would never leave the relay.
+
+        The dial starts so late that neither side takes it for a simultaneous one (``node.topics.links``).
+        """
+        is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
+        if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:
+            return
+        if now >= connection.established_at + REPLACE_AFTER_S and self._book.hosts(endpoint_id):
+            peer.looks += 1
+            peer.look_at = now + backoff(peer.looks, self._rng, least_s=LOOK_S, most_s=REPLACE_MOST_S)
+            self._dial_directly(endpoint_id, peer)

@@ -1,0 +1,540 @@
+"""Connection pool: one connection per peer, shared by all topics."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from copy import copy
+from math import inf
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.errors import (
+    Cancelled,
+    DialTimeout,
+    InvalidPeer,
+    SidecarError,
+    TransportError,
+    UnknownPeer,
+)
+from kukuri_sidecar.net.clock import Instants, WallMs
+from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser, QuicEndpoint
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.events import Emit, PeerChanged, PeerState
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.admission import Admission
+from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
+from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
+from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
+from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerInfo, describe, rtt_ms
+from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
+from kukuri_sidecar.node.peers.path_upgrades import PathUpgrades
+from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
+from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
+from kukuri_sidecar.node.peers.third_party_addresses import worth_learning
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
+from kukuri_sidecar.wire.capabilities import Capability
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+MAX_SPARE_CONNECTIONS = 3  # simultaneous dials leave one or two; more are an error of the peer
+HEALTHY_AFTER_S = 60.0  # a connection that lived this long resets the backoff
+
+
+_log = logging.getLogger(__name__)
+
+
+class PeerPool:
+    """All connections by peer. ``run`` runs the dials; call the other methods on the event loop."""
+
+    def __init__(
+        self,
+        *,
+        own_id: EndpointId,
+        alpn: str,
+        config: Config,
+        book: AddressBook,
+        timer_queue: TimerQueue,
+        emit: Emit,
+        rng: Rng,
+        wall_ms: WallMs,
+    ) -> None:
+        self.own_id = own_id
+        self._config = config
+        self._book = book
+        self._emit = emit
+        self._wall_ms = wall_ms
+        self._instants = Instants(wall_ms)
+        self._peers: PeerRecords = {}
+        self.reputation = Reputation(rng)
+        self.reputation.on_ban = self._banned
+        self.on_opinion: Callable[[], None] = lambda: None  # after every change of refused or pinned peers
+        self._knocks = DialRateLimit()
+        self._room = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
+        self.admission = Admission(config, lambda: self._room.taken)
+        self._punches = HolePuncher(config, self._knocks, timer_queue)
+        self._ways = PathUpgrades(
+            config=config,
+            records=self._peers,
+            book=book,
+            knocks=self._knocks,
+            punches=self._punches,
+            rng=rng,
+            dial_directly=lambda endpoint_id, peer: self._dials.start(endpoint_id, peer, by_relay=False),
+        )
+        self._searches = PeerSearches(config=config, rng=rng, learn=self.learn)
+        self._dials = DialScheduler(
+            own_id=own_id,
+            alpn=alpn,
+            config=config,
+            records=self._peers,
+            book=book,
+            knocks=self._knocks,
+            room=self._room,
+            searches=self._searches,
+            rng=rng,
+            established=self._established,
+            announce=self._announce,
+        )
+        self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
+        self._user_for: Callable[[Connection], ConnectionUser] = _nobody
+        self._topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
+
+    def wire(
+        self,
+        endpoint: QuicEndpoint,
+        user_for: Callable[[Connection], ConnectionUser],
+        unreachable: Callable[[EndpointId, SidecarError], None],
+        topics_of: Callable[[EndpointId], tuple[TopicId, ...]],
+        finder: Finder | None = None,
+        own_addresses: Callable[[], Iterable[SocketAddr]] | None = None,
+        explain: Callable[[SidecarError], SidecarError] = lambda error: error,
+    ) -> None:
+        """Connect the pool to the services that need it; call this before ``run``.
+
+        ``user_for`` returns the user of a new connection, ``unreachable`` is told of failed dials, ``finder``
+        finds peers by id. ``own_addresses`` shows which private addresses of others are in our networks.
+        ``explain`` replaces the error of a failed dial by its cause.
+        """
+        self._ways.endpoint = self._dials.endpoint = endpoint
+        self._own_addresses = own_addresses
+        if own_addresses:
+            self._punches.own_addresses = own_addresses
+            self._punches.connections = lambda: endpoint.connections
+        self._searches.finder = finder
+        self._user_for, self._dials.unreachable = user_for, unreachable
+        self._dials.explain = explain
+        self._topics_of = self._room.topics_of = topics_of
+
+    @property
+    def opinions(self) -> Opinions:
+        """The application's settings for peers."""
+        return self.reputation.opinions
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration; peers beyond a lower ``max_peers`` are disconnected."""
+        self._config = config
+        for part in (
+            self._dials,
+            self._searches,
+            self._punches,
+            self._ways,
+            self._room,
+            self.admission,
+        ):
+            part.configure(config)
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Run the dials until cancelled."""
+        async with anyio.create_task_group() as tasks:
+            self._dials.open(tasks)
+            self.admission.open(tasks)
+            tasks.start_soon(self._ways.run)
+            task_status.started()
+            try:
+                await self._room.run()
+            finally:  # connections that close later may still ask for a dial
+                self._dials.close()
+
+    # --- for the topics service ------------------------------------------------------------------------
+
+    def connection(self, endpoint_id: EndpointId) -> Connection | None:
+        """Return the connection to send on, None when the peer is not connected."""
+        peer = self._peers.get(endpoint_id)
+        return peer.connections[-1] if peer and peer.connections else None
+
+    def want(self, endpoint_id: EndpointId, *, for_host: bool = False) -> bool:
+        """Start a dial unless one runs or the peer is in its backoff; return whether an outcome will follow.
+
+        The outcome is a call of ``user_for`` or ``unreachable``, never before this method has returned.
+        Refused peers are not dialled.
+        """
+        if self.reputation.refuses(endpoint_id):
+            return False
+        peer = record_of(self._peers, endpoint_id)
+        peer.is_for_host = peer.is_for_host or for_host
+        if peer.connections or peer.dial:
+            return True
+        if not self._dials.is_open or endpoint_id == self.own_id or anyio.current_time() < peer.retry_at:
+            return False
+        self._dials.start(endpoint_id, peer)
+        return True
+
+    @property
+    def dialled_for_topics(self) -> tuple[EndpointId, ...]:
+        """Peers that we dialled or are dialling although the host has not asked for them."""
+        return tuple(
+            endpoint_id
+            for endpoint_id, peer in self._peers.items()
+            if not peer.is_for_host and (peer.dial or any(not c.inbound for c in peer.connections))
+        )
+
+    @property
+    def kept(self) -> frozenset[EndpointId]:
+        """Peers that the next run has to dial."""
+        return frozenset(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_kept)
+
+    def keep(self, endpoint_ids: Iterable[EndpointId]) -> None:
+        """Dial the peers that the last run has kept, and keep them for the next run."""
+        for endpoint_id in endpoint_ids:
+            record_of(self._peers, endpoint_id).is_kept = True
+            self.want(endpoint_id, for_host=True)
+
+    @property
+    def wanted_by_host(self) -> tuple[EndpointId, ...]:
+        """Peers that the host wants connected."""
+        return tuple(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_for_host)
+
+    def give_up(self, endpoint_id: EndpointId) -> None:
+        """Cancel a dial that is no longer needed."""
+        peer = self._peers.get(endpoint_id)
+        if peer and peer.dial:
+            peer.dial.is_given_up = True
+            peer.dial.scope.cancel()
+
+    def retry_at(self, endpoint_id: EndpointId) -> float:
+        """Return the monotonic time before which ``want`` refuses; -inf when it would dial at once."""
+        peer = self._peers.get(endpoint_id)
+        return peer.retry_at if peer else -inf
+
+    def last_error(self, endpoint_id: EndpointId) -> SidecarError | None:
+        """Return why the last dial failed; None after a success."""
+        peer = self._peers.get(endpoint_id)
+        return peer.last_error if peer else None
+
+    def recognise(self, endpoint_id: EndpointId, capabilities: Capability) -> None:
+        """Store a sidecar's capabilities; they are unverified when another peer passed them on."""
+        peer = self._peers.get(endpoint_id)
+        if peer:  # unknown peers get no record
+            peer.capabilities = capabilities
+
+    def knows(self, endpoint_id: EndpointId) -> bool:
+        """Return whether we ever dealt with the peer, have an address of it, or a setting for it."""
+        return endpoint_id in self._peers or endpoint_id in self._book or endpoint_id in self.opinions
+
+    def learn(self, hint: PeerHint, origin: str) -> bool:
+        """Store addresses and relays of a peer; return whether one of them was unknown.
+
+        New ones reset the peer's backoff and join a running dial.
+        """
+        if hint.endpoint_id == self.own_id:
+            return False
+        own = self._own_addresses() if self._own_addresses else None
+        hosts, relays = worth_learning(hint, origin, own, self._config.relay.urls)
+        before = self._book.hosts(hint.endpoint_id)
+        relays_before = self._book.relays(hint.endpoint_id)
+        self._book.learn(hint.endpoint_id, hosts, origin, relays)
+        fresh = [host for host in self._book.hosts(hint.endpoint_id) if host not in before]
+        fresh_relays = [url for url in self._book.relays(hint.endpoint_id) if url not in relays_before]
+        peer = self._peers.get(hint.endpoint_id)
+        if (fresh or fresh_relays) and peer:
+            peer.retry_at = -inf
+            if dial := peer.dial:
+                for host in fresh if self._config.relay.mode != "only" else ():
+                    dial.add(host, is_trusted=self._book.is_vouched_for(hint.endpoint_id, host))
+                dial.add_relays(fresh_relays)
+            if peer.connections:
+                self._ways.look(hint.endpoint_id, peer, at_once=True)
+        return bool(fresh or fresh_relays)
+
+    def network_changed(self, *, lost_address: bool = False) -> None:
+        """Keep the connections alive after a network change, and dial peers that cannot follow us."""
+        self._dials.network_changed(lost_address=lost_address)
+        self._punches.network_changed()
+
+    def udp_returned(self) -> None:
+        """Reset every backoff and look for better paths, because UDP works again."""
+        self._dials.network_changed(lost_address=False)
+        self._ways.look_at_all()
+
+    # --- for the host ----------------------------------------------------------------------------------
+
+    async def connect(self, hint: PeerHint, timeout_s: float, *, persist: bool = False) -> ConnectedPeer:
+        """Dial the peer now, or return the live connection; ``persist`` makes the next run dial it too.
+
+        Raises InvalidPeer for our own id, PeerBlocked, Cancelled after ``disconnect``, and every error of
+        ``QuicEndpoint.dial``. Callers share a dial: when one of them times out, the others still get the
+        result.
+        """
+        endpoint_id = hint.endpoint_id
+        if endpoint_id == self.own_id:
+            raise InvalidPeer("this is our own endpoint id", segment="endpoint_id", reason="own id")
+        self.reputation.require_welcome(endpoint_id)
+        self.learn(hint, "ticket")
+        peer = record_of(self._peers, endpoint_id)
+        peer.is_for_host = True
+        if not peer.connections:
+            if peer.dial is None:
+                peer.search_at = -inf  # a request of the host skips the pause between searches
+            dial = peer.dial or self._dials.start(endpoint_id, peer)
+            with anyio.move_on_after(timeout_s) as waiting:
+                await dial.done.wait()
+            if not peer.connections:
+                if dial.is_given_up:
+                    raise Cancelled("disconnected meanwhile")
+                if waiting.cancelled_caught or peer.last_error is None:
+                    tried = [*map(str, self._book.hosts(endpoint_id)), *self._book.relays(endpoint_id)]
+                    raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
+                raise copy(peer.last_error)  # a raised exception keeps its stack frames alive
+        connection = peer.connections[-1]
+        peer.is_kept = peer.is_kept or persist
+        return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
+
+    async def meet(self, address: SocketAddr) -> EndpointId:
+        """Dial an address of an unknown peer and return its authenticated id.
+
+        Errors as of ``QuicEndpoint.dial``.
+        """
+        return self.peer_at(address) or await self._dials.meet(address)
+
+    async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
+        """Dial a peer at its known addresses, beside other dials, so that an error is about these addresses.
+
+        Errors as of ``QuicEndpoint.dial``, PeerBlocked and DnsFailure; NoAddresses when no address is known.
+        """
+        self.reputation.require_welcome(endpoint_id)
+        await self._dials.reach(endpoint_id, timeout_s)
+
+    def peer_at(self, address: SocketAddr) -> EndpointId | None:
+        """Return the connected peer whose connection goes to ``address``."""
+        for endpoint_id, peer in self._peers.items():
+            if any(connection.address == address for connection in peer.connections):
+                return endpoint_id
+        return None
+
+    def judge(self, endpoint_id: EndpointId, opinion: Opinion) -> None:
+        """Store the application's settings for a peer; a blocked one is disconnected and no longer dialled.
+
+        Messages that it wrote may still arrive through other peers. Raises UnknownPeer for an id never heard
+        of, and LimitReached when there are too many settings.
+        """
+        if not self.knows(endpoint_id):
+            raise UnknownPeer("this endpoint id was never heard of")
+        self.opinions.set(endpoint_id, opinion)
+        self.on_opinion()
+        if opinion.blocked:
+            self._send_away(endpoint_id, "disconnected by the application")
+
+    def pardon(self, endpoint_id: EndpointId) -> None:
+        """Lift the peer's ban, if any, and clear the faults that led to it."""
+        self.reputation.conduct.pardon(endpoint_id)
+        self.on_opinion()
+
+    def _banned(self, endpoint_id: EndpointId) -> None:
+        self._send_away(endpoint_id, "banned")
+        self.on_opinion()
+
+    def _send_away(self, endpoint_id: EndpointId, why: str) -> None:
+        self.give_up(endpoint_id)
+        peer = self._peers.get(endpoint_id)
+        for connection in list(peer.connections) if peer else ():
+            connection.close(0, why)
+
+    async def disconnect(self, endpoint_id: EndpointId, *, forget: bool) -> bool:
+        """Close the peer's connections and cancel its dial; return whether it was connected.
+
+        ``forget`` also deletes its addresses and its record. Raises UnknownPeer for an id never heard of.
+        """
+        peer = self._peers.get(endpoint_id)
+        if not self.knows(endpoint_id):
+            raise UnknownPeer("this endpoint id was never heard of")
+        self.give_up(endpoint_id)
+        if peer:
+            peer.is_for_host = peer.is_kept = False
+        connections = list(peer.connections) if peer else []
+        for connection in connections:
+            connection.close(0, "disconnected by the application")
+        if forget:
+            self._book.forget(endpoint_id)
+            if peer:
+                peer.is_forgotten = True
+                drop_forgotten(self._peers, endpoint_id, peer)
+        return bool(connections)
+
+    def list(self) -> Sequence[PeerInfo]:
+        """Return every peer that was dialled, is connected, has a setting or was named by some source."""
+        known = dict.fromkeys([*self._peers, *self._book.known(), *self.opinions.all()])
+        return [
+            describe(
+                endpoint_id,
+                self._peers.get(endpoint_id) or PeerRecord(),
+                self.reputation.of(endpoint_id),
+                origins=self._book.origins(endpoint_id),
+                topics=self._topics_of(endpoint_id),
+                instants=self._instants,
+            )
+            for endpoint_id in known
+        ]
+
+    @property
+    def connected(self) -> int:
+        """Number of peers with a live connection."""
+        return self._room.taken
+
+    def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:
+        """Return how many of the peers were dialled or have dialled us, and how many are connected."""
+        records = [peer for one in wanted if (peer := self._peers.get(one))]
+        tried = sum(bool(peer.connections or peer.dial or peer.last_error) for peer in records)
+        return tried, sum(bool(peer.connections) for peer in records)
+
+    @property
+    def inbound(self) -> int:
+        """Number of connected peers that dialled us."""
+        return sum(bool(peer.connections) and peer.connections[-1].inbound for peer in self._peers.values())
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bounds: name -> (used, limit)."""
+        spares = max((len(peer.connections) - 1 for peer in self._peers.values()), default=0)
+        return {
+            "max_peers": (self.connected, self._config.max_peers),
+            **self._dials.fill(),
+            "spare_connections": (max(0, spares), MAX_SPARE_CONNECTIONS),
+            "peer_records": (len(self._peers), MAX_RECORDS),
+            **self._knocks.fill(),
+        }
+
+    @property
+    def relayed(self) -> int:
+        """Number of connected peers that are reached through a relay."""
+        return sum(peer.path == "relay" for peer in self._peers.values())
+
+    # --- connection events -----------------------------------------------------------------------------
+
+    def accepted(self, connection: Connection) -> ConnectionUser | None:
+        """Return the user of an authenticated inbound connection; None refuses it."""
+        if connection.peer == self.own_id or self.reputation.refuses(connection.peer):
+            return None
+        peer = self._peers.get(connection.peer)
+        if self.opinions.of(connection.peer).pinned or (peer and (peer.is_for_host or peer.connections)):
+            return self._enter(connection)
+        return self.admission.receive(connection, self._enter)
+
+    def _enter(self, connection: Connection) -> ConnectionUser:
+        return self._established(connection, "inbound")
+
+    def _established(self, connection: Connection, origin: str | None) -> ConnectionUser:
+        endpoint_id = connection.peer
+        if endpoint_id == self.own_id:
+            connection.close(0, "our own address")
+            return _Ended()
+        if self.reputation.refuses(endpoint_id):  # an address dialled without an id may be a refused peer's
+            connection.close(0, "disconnected by the application")
+            return _Ended()
+        peer = record_of(self._peers, endpoint_id)
+        address = connection.address
+        if origin:
+            self._book.learn(endpoint_id, [address] if address else [], origin)
+        if address:
+            self._book.prove(endpoint_id, address, self._wall_ms())
+        if connection.inbound:
+            self._dials.came_to_us(endpoint_id, peer)
+        first = not peer.connections
+        peer.connections.append(connection)
+        peer.last_error = None
+        peer.searches = 0
+        peer.search_at = peer.retry_at = -inf
+        peer.is_forgotten = False
+        for spare in peer.connections[: -1 - MAX_SPARE_CONNECTIONS]:
+            spare.close(0, "superseded")
+        self._ways.established(connection)
+        if first:
+            self.reputation.conduct.connected(endpoint_id, anyio.current_time())
+            peer.connected_ms = self._wall_ms()
+            peer.path = connection.path
+            self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
+            self._room.entered()
+        else:
+            self._tell_path(endpoint_id, peer)
+        return self._user_for(connection)
+
+    def lost(self, connection: Connection, reason: ConnectionLost) -> None:
+        """Record that a connection closed; its user calls this exactly once."""
+        self._punches.end(connection)
+        peer = self._peers.get(connection.peer)
+        if peer is None or connection not in peer.connections:
+            return
+        peer.connections.remove(connection)
+        if peer.connections:
+            self._tell_path(connection.peer, peer)
+            return
+        if anyio.current_time() - connection.established_at >= HEALTHY_AFTER_S:
+            peer.failures = 0
+        self.reputation.conduct.disconnected(connection.peer, anyio.current_time())
+        peer.connected_ms = peer.path = None
+        self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
+        drop_forgotten(self._peers, connection.peer, peer)
+
+    def moved(self, connection: Connection) -> None:
+        """Record that a connection has migrated to another path."""
+        peer = self._peers.get(connection.peer)
+        if peer is None or connection not in peer.connections:
+            return
+        if address := connection.address:
+            self._book.prove(connection.peer, address, self._wall_ms())
+            self._punches.end(connection)
+        self._tell_path(connection.peer, peer)
+
+    def noted(self, connection: Connection, data: bytes) -> None:
+        """Handle a QUIC datagram of a peer."""
+        self._punches.noted(connection, data)
+
+    def _tell_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+        """Report a changed path, whether the connection migrated or another one took over."""
+        connection = peer.connections[-1]
+        if connection.path != peer.path:
+            peer.path = connection.path
+            self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
+
+    def _announce(
+        self,
+        endpoint_id: EndpointId,
+        state: PeerState,
+        reason: str | None,
+        connection: Connection | None = None,
+    ) -> None:
+        _log.debug("%s is %s: %s", endpoint_id.short(), state, reason)
+        path = connection.path if connection else None
+        rtt = rtt_ms(connection) if connection else None
+        self._emit(PeerChanged(endpoint_id, state, path, rtt, reason))
+
+
+class _Ended:
+    """User of a connection that is already closed, because it led to ourselves or to a refused peer."""
+
+    def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None: ...
+
+    def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None: ...
+
+    def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None: ...
+
+    def progressed(self, connection: Connection) -> None: ...
+
+    def closed(self, connection: Connection, reason: ConnectionLost) -> None: ...
+
+
+def _nobody(_: Connection) -> ConnectionUser:
+    raise TransportError("no service uses connections yet")

@@ -1,0 +1,28 @@
+"""Filter for the addresses and relays that third parties name for a peer."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from kukuri_sidecar.node.discovery.provider import allowed_relay_urls, worth_a_dial
+from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
+from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
+
+HEARSAY = ("gossip",)  # origins in which anyone can lie; signed records are filtered by their providers
+
+
+def worth_learning(
+    hint: PeerHint, origin: str, own_addresses: Iterable[SocketAddr] | None, own_relays: Collection[str]
+) -> tuple[Iterable[HostPort | SocketAddr], tuple[str, ...]]:
+    """Return the hosts and relays to store; those that the host itself named are kept unfiltered.
+
+    ``own_addresses`` show which private addresses are in our networks; None: unknown, so all are kept.
+    """
+    hosts: Iterable[HostPort | SocketAddr] = hint.hosts
+    relays = hint.relay_urls
+    if origin in HEARSAY and own_addresses is not None:
+        hosts = worth_a_dial([SocketAddr(*host) for host in hint.hosts], own_addresses)
+    if origin not in HOST_ORIGINS:
+        own = own_addresses or ()
+        relays = tuple(url for url in relays if url in own_relays or allowed_relay_urls([url], own))
+    return hosts, relays

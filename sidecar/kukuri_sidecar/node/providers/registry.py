@@ -1,0 +1,252 @@
+"""Registry of providers and of their open questions. No question stays open longer than ``PATIENCE_S``."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+import anyio
+
+from kukuri_sidecar.errors import DialTimeout, InvalidParams, InvalidPeer, LimitReached, Offline, SidecarError
+from kukuri_sidecar.net.clock import whole_ms
+from kukuri_sidecar.node.events import ProviderAsked, ProviderKind
+from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+MAX_PROVIDERS = 8  # each one is asked every question of its kinds
+MAX_QUESTIONS = 256  # open questions of all providers: 64 topics and 8 dials may ask at once
+MAX_ITEMS = 64  # per answer; as many as `topic.join` takes for bootstrap
+MAX_ANSWERS = 64  # per question
+PATIENCE_S = 10.0  # the default timeout of `discovery.resolve`
+
+Ask = Callable[[ProviderAsked], bool]
+"""Passes a question on without waiting; returns False when nothing listens for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProviderAnswer:
+    """One answer of a provider, or its failure. More answers may follow unless ``is_last``."""
+
+    provider: str
+    items: tuple[PeerHint, ...] = ()
+    is_last: bool = True
+    failure: SidecarError | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Provider:
+    kinds: frozenset[ProviderKind]
+    ask: Ask
+
+
+@dataclass(slots=True)
+class _Round:
+    """One question to several providers; the caller of ``ask`` reads the answers."""
+
+    answers: deque[ProviderAnswer] = field(default_factory=deque)  # at most MAX_ANSWERS per provider
+    open: int = 0
+    news: anyio.Event = field(default_factory=anyio.Event)
+
+
+@dataclass(slots=True)
+class _Question:
+    asked: ProviderAsked
+    until: float
+    round: _Round
+    answers: int = 0
+
+
+class ProviderRegistry:
+    """Registered providers and open questions. All methods must be called on the event loop.
+
+    When a provider is added, removed or changes its kinds, ``on_change`` is called and ``next_change`` is
+    set.
+    """
+
+    def __init__(self) -> None:
+        self.on_change: Callable[[], None] = lambda: None
+        self.next_change = anyio.Event()
+        self._providers: dict[str, _Provider] = {}
+        self._questions: dict[int, _Question] = {}
+        self._last_id = 0
+
+    def names(self, kind: ProviderKind) -> tuple[str, ...]:
+        """Return the names of the providers that answer questions of the kind."""
+        return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the usage of the bounds: name -> (used, limit)."""
+        answers = max((question.answers for question in self._questions.values()), default=0)
+        return {
+            "providers": (len(self._providers), MAX_PROVIDERS),
+            "provider_requests": (len(self._questions), MAX_QUESTIONS),
+            "provider_answers": (answers, MAX_ANSWERS),
+        }
+
+    def register(
+        self, name: str, kinds: Collection[ProviderKind], ask: Ask
+    ) -> tuple[ProviderAsked, ...] | None:
+        """Add a provider, or replace the one of the same name.
+
+        Returns None for a new provider. For a replacement it returns the open questions of the predecessor,
+        which the caller passes to ``repeat``. Raises LimitReached above ``MAX_PROVIDERS``.
+        """
+        is_successor = name in self._providers
+        if not is_successor and len(self._providers) >= MAX_PROVIDERS:
+            raise LimitReached(
+                f"{MAX_PROVIDERS} providers at most", limit="providers", max=MAX_PROVIDERS, retry_at_ms=None
+            )
+        self._providers[name] = _Provider(frozenset(kinds), ask)
+        owed = []
+        for question in self._of(name):
+            if question.asked.kind in kinds:
+                owed.append(replace(question.asked, timeout_s=question.until - anyio.current_time()))
+            else:
+                self._end(question, _nobody(name))
+        self._has_changed()
+        return tuple(owed) if is_successor else None
+
+    def adopt(self, other: ProviderRegistry) -> None:
+        """Take over the providers of ``other``, but not its open questions. Request ids are never reused."""
+        self._providers |= other._providers
+        self._last_id = other._last_id
+        self._has_changed()
+
+    def repeat(self, owed: Iterable[ProviderAsked]) -> None:
+        """Ask a replacement its predecessor's open questions under the same ids; works outside of tasks."""
+        for asked in owed:
+            question, provider = self._questions.get(asked.request_id), self._providers.get(asked.provider)
+            if question and provider and not provider.ask(asked):
+                self._end(question, _nobody(asked.provider))
+
+    def unregister(self, name: str) -> bool:
+        """Remove a provider and fail its open questions; return whether it was registered."""
+        if self._providers.pop(name, None) is None:
+            return False
+        for question in self._of(name):
+            self._end(question, _nobody(name))
+        self._has_changed()
+        return True
+
+    def respond(
+        self,
+        request_id: int,
+        items: Sequence[PeerHint],
+        *,
+        is_last: bool = True,
+        failure: SidecarError | None = None,
+    ) -> bool:
+        """Take an answer whole or not at all; return False when the question is closed, which is no error.
+
+        Raises InvalidParams for an id that was never issued, InvalidPeer with the ``index`` of an item that
+        does not answer the question, LimitReached when only the last answer is still accepted.
+        """
+        if not 0 < request_id <= self._last_id:
+            raise InvalidParams(
+                f"request_id: {request_id} was never asked", path="request_id", reason="never asked"
+            )
+        question = self._questions.get(request_id)
+        if question is None:
+            return False
+        asked = question.asked
+        for index, hint in enumerate(items):
+            if asked.kind == "resolve" and hint.endpoint_id != asked.endpoint_id:
+                raise _invalid(index, "endpoint_id", "another endpoint than the one asked for")
+            if not all(map(is_ip_literal, hint.hosts)):
+                raise _invalid(index, "address", "an IP address is expected, no name")
+        if question.answers >= MAX_ANSWERS and not is_last:
+            raise LimitReached(
+                f"{MAX_ANSWERS} answers to one question at most",
+                limit="provider_answers",
+                max=MAX_ANSWERS,
+                retry_at_ms=None,
+            )
+        question.answers += 1
+        self._take(
+            question, ProviderAnswer(asked.provider, tuple(items), is_last or failure is not None, failure)
+        )
+        return True
+
+    async def ask(
+        self,
+        kind: ProviderKind,
+        endpoint_id: EndpointId,
+        *,
+        topic_id: TopicId | None = None,
+        ticket: str | None = None,
+        patience_s: float = PATIENCE_S,
+    ) -> AsyncGenerator[ProviderAnswer, None]:
+        """Ask every provider of the kind in parallel; yield answers until each has given its last one.
+
+        Closing the iterator ends the questions. A provider that does not answer in time counts as failed.
+        """
+        now = anyio.current_time()
+        until = now + patience_s
+        current = _Round()
+        questions = []
+        try:
+            for name in self.names(kind):
+                self._last_id += 1
+                asked = ProviderAsked(self._last_id, name, kind, endpoint_id, topic_id, ticket, patience_s)
+                question = _Question(asked, until, current)
+                questions.append(question)
+                self._begin(question)
+            while True:
+                while current.answers:
+                    yield current.answers.popleft()
+                if not current.open:
+                    return
+                current.news = anyio.Event()
+                with anyio.CancelScope(deadline=whole_ms(until)):
+                    await current.news.wait()
+                if anyio.current_time() >= until:
+                    for question in questions:
+                        self._end(
+                            question, DialTimeout(f"{question.asked.provider} does not answer", tried=[])
+                        )
+        finally:
+            for question in questions:
+                self._questions.pop(question.asked.request_id, None)
+
+    def _has_changed(self) -> None:
+        self.on_change()
+        self.next_change.set()
+        self.next_change = anyio.Event()
+
+    def _begin(self, question: _Question) -> None:
+        request_id, name = question.asked.request_id, question.asked.provider
+        question.round.open += 1
+        self._questions[request_id] = question
+        if len(self._questions) > MAX_QUESTIONS:
+            full = LimitReached(
+                f"{MAX_QUESTIONS} open questions at most",
+                limit="provider_requests",
+                max=MAX_QUESTIONS,
+                retry_at_ms=None,
+            )
+            self._end(question, full)
+        elif not self._providers[name].ask(question.asked):
+            self._end(question, _nobody(name))
+
+    def _end(self, question: _Question, failure: SidecarError) -> None:
+        if question.asked.request_id in self._questions:
+            self._take(question, ProviderAnswer(question.asked.provider, failure=failure))
+
+    def _take(self, question: _Question, answer: ProviderAnswer) -> None:
+        if answer.is_last:
+            del self._questions[question.asked.request_id]
+            question.round.open -= 1
+        question.round.answers.append(answer)
+        question.round.news.set()
+
+    def _of(self, name: str) -> list[_Question]:
+        return [question for question in self._questions.values() if question.asked.provider == name]
+
+
+def _invalid(index: int, segment: str, reason: str) -> InvalidPeer:
+    return InvalidPeer(f"items[{index}]: {reason}", segment=segment, reason=reason, index=index)
+
+
+def _nobody(name: str) -> Offline:
+    return Offline(f"nobody listens to the questions for {name}")

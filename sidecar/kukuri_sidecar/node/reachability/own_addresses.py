@@ -1,0 +1,85 @@
+"""Derives our addresses, the kind of NAT and the online state from what this machine can observe."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+from typing import Literal
+
+from kukuri_sidecar.node.discovery.provider import allowed_relay_urls
+from kukuri_sidecar.node.events import Online
+from kukuri_sidecar.wire.addr import SocketAddr
+
+MAX_OWN_ADDRESSES = 8  # in records and peer data; more would only slow down peers that dial us
+
+
+def own_addresses(
+    bound: Iterable[SocketAddr],
+    interfaces: Sequence[str],
+    advertised: Iterable[str],
+    seen_by_dht: Iterable[SocketAddr] = (),
+    mapped: SocketAddr | None = None,
+) -> tuple[tuple[SocketAddr, str], ...]:
+    """Return the addresses at which we may be reachable, as (address, source) pairs.
+
+    Sources are ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (as DHT
+    nodes see us) and ``interface``. A socket bound to every interface is reachable at each address of its
+    family; a machine without any address is still reachable on loopback. When there are too many addresses,
+    each family keeps some.
+    """
+    found = {SocketAddr.parse(text): "advertised" for text in advertised}
+    if mapped:
+        found.setdefault(mapped, "port_mapping")
+    for address in seen_by_dht:
+        found.setdefault(address, "dht_vote")
+    own: dict[SocketAddr, None] = {}
+    for address in bound:
+        hosts: Sequence[str] = [address.host]
+        if ipaddress.ip_address(address.host).is_unspecified:
+            reachable = interfaces or ["127.0.0.1", "::1"]
+            hosts = [host for host in reachable if (":" in host) is address.is_ipv6]
+        own |= dict.fromkeys(SocketAddr(host, address.port) for host in hosts)
+    v4 = [address for address in own if not address.is_ipv6 and address not in found]
+    v6 = [address for address in own if address.is_ipv6 and address not in found]
+    room = max(0, MAX_OWN_ADDRESSES - len(found))
+    kept = v4[: max(room - len(v6), (room + 1) // 2)]
+    kept += v6[: room - len(kept)]
+    found |= dict.fromkeys(kept, "interface")
+    return tuple(found.items())[:MAX_OWN_ADDRESSES]
+
+
+def nat(
+    interfaces: Sequence[str], ports: Mapping[bool, int | None]
+) -> Literal["none", "endpoint_independent", "address_dependent", "unknown"]:
+    """Return which kind of NAT we are behind, judged by IPv4 if we have it.
+
+    ``ports`` maps the address family (is it IPv6?) to our port as DHT nodes see it, None when each sees
+    another one.
+    """
+    v4 = [host for host in interfaces if ":" not in host]
+    if any(ipaddress.ip_address(host).is_global for host in v4 or interfaces):
+        return "none"
+    if False not in ports:
+        return "unknown"
+    return "address_dependent" if ports[False] is None else "endpoint_independent"
+
+
+def online(
+    interfaces: Sequence[str], connected: Iterable[SocketAddr | None], relay_url: str | None = None
+) -> Online:
+    """Return how far our packets are known to get.
+
+    ``online`` needs a live connection beyond the local network, or a relay there that serves us. A connected
+    peer without an address is behind a relay and does not count.
+    """
+    if relay_url and allowed_relay_urls([relay_url], ()):
+        return Online.ONLINE
+    if any(_is_global(address.host) for address in connected if address):
+        return Online.ONLINE
+    return Online.LOCAL_ONLY if interfaces else Online.OFFLINE
+
+
+@lru_cache(128)  # called for each connected peer once a second, at 10 us each
+def _is_global(host: str) -> bool:
+    return ipaddress.ip_address(host).is_global

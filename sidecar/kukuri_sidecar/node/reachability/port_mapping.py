@@ -1,0 +1,165 @@
+"""Maps our UDP port at the router, so that peers outside can dial us: by PCP, NAT-PMP or else UPnP.
+
+Leases are short and renewed at half their lifetime. They are released at shutdown and expire after a kill.
+Without a router nothing is sent; a router that supports none of the protocols gets half a dozen datagrams
+every half hour.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import logging
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+import anyio
+
+from kukuri_sidecar.net.clock import whole_ms
+from kukuri_sidecar.net.gateway import find_gateway
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.wire.addr import SocketAddr
+
+LEASE_S = 600  # a killed process leaves its port mapped for so long; leases of iroh last 2 h
+ROUTER_PORT = 5351  # RFC 6887 section 19.1, RFC 6886 section 3.1
+AGAIN_S = 10.0  # retry pause after the failure of a router that had mapped the port: it may be restarting
+REST_S = 1_800.0  # retry pause after a refusal or without a router; a network change ends it
+REMOVE_S = 0.5  # time to release a UPnP lease, because the whole process has to end within 1.5 s
+
+_log = logging.getLogger(__name__)
+
+
+class PortMapping:
+    """Maps our port while ``run`` runs. ``external`` is our address at the router, None if there is none."""
+
+    def __init__(
+        self,
+        bound: Callable[[], Iterable[SocketAddr]],
+        rng: Rng,
+        changed: Callable[[], None],
+        *,
+        is_on: bool,
+        lease_s: int = LEASE_S,
+    ) -> None:
+        """``bound`` returns the addresses of our sockets; ``changed`` is called when ``external`` changes."""
+        self.external: SocketAddr | None = None
+        self.is_on = is_on
+        self._bound = bound
+        self._rng = rng
+        self._changed = changed
+        self._lease_s = lease_s
+        self._is_asking = False
+        self._news = anyio.Event()
+
+    def configure(self, *, is_on: bool) -> None:
+        """Switch the mapping on or off; the lease is released when it is off."""
+        if is_on is not self.is_on:
+            self.is_on = is_on
+            self.begin_anew()
+
+    def begin_anew(self) -> None:
+        """Map the port again, because the router or our port may have changed."""
+        self._news.set()
+
+    def close(self) -> None:
+        """Release the port and map none from now on."""
+        self._changed = lambda: None
+        self.configure(is_on=False)
+
+    @property
+    def observable(self) -> tuple[str, ...]:
+        """What others can observe of this service, for ``privacy.describe``."""
+        text = "our router hears which UDP port we use, and the local network that we look for such a router"
+        return (text,) if self._is_asking else ()
+
+    async def run(self) -> None:
+        """Keep the port mapped until cancelled."""
+        while True:
+            self._news = anyio.Event()
+            way = self._way() if self.is_on else None
+            self._is_asking = way is not None
+            async with anyio.create_task_group() as life:
+                if way:
+                    life.start_soon(self._live, *way)
+                await self._news.wait()
+                life.cancel_scope.cancel()
+            self._tell(None)
+
+    def _way(self) -> tuple[str, str, int] | None:
+        """Return the router, our address towards it and the port to map; None when there is no need."""
+        ports = {address.host: address.port for address in self._bound() if not address.is_ipv6}
+        if all(ipaddress.ip_address(host).is_loopback for host in ports):
+            return None
+        gateway, own = find_gateway() or ("", "")
+        port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - every address, ours included
+        return (gateway, own, port) if port and own and not ipaddress.ip_address(own).is_global else None
+
+    async def _live(self, gateway: str, own: str, port: int) -> None:
+        while True:
+            was_open = False
+            try:
+                was_open = await self._by_pcp(gateway, own, port) or await self._by_upnp(gateway, own, port)
+            except Exception:  # the node works without the router
+                _log.exception("asking the router failed")
+                self._tell(None)
+            await anyio.sleep(AGAIN_S if was_open else REST_S)
+
+    async def _by_pcp(self, gateway: str, own: str, port: int) -> bool:
+        """Map the port until the router is silent or refuses; return whether it was ever mapped."""
+        from kukuri_sidecar.proto.port_lease import LeaseEnded, PortLease
+        from kukuri_sidecar.wire.pcp import MAX_BYTES
+
+        lease, was_open = PortLease(own, port, self._lease_s, self._rng), False
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+            udp.setblocking(False)
+            try:
+                udp.connect((gateway, ROUTER_PORT))  # reports ICMP errors and filters out other senders
+                requests = lease.begin(anyio.current_time())
+                while True:
+                    for request in requests:
+                        udp.send(request)
+                    with anyio.CancelScope(deadline=whole_ms(lease.deadline())) as waiting:
+                        await anyio.wait_readable(udp)
+                    now = anyio.current_time()
+                    if waiting.cancelled_caught:
+                        requests = lease.on_deadline(now)
+                    else:
+                        requests = lease.receive(udp.recv(MAX_BYTES + 1), now)
+                    was_open = was_open or lease.external is not None
+                    self._tell(lease.external, "PCP or NAT-PMP")
+            except (LeaseEnded, OSError) as exc:
+                _log.debug("no port by PCP or NAT-PMP: %s", exc)
+            finally:
+                for request in lease.end():
+                    with suppress(OSError):
+                        udp.send(request)
+        self._tell(None)
+        return was_open
+
+    async def _by_upnp(self, gateway: str, own: str, port: int) -> bool:
+        """Do the same for a router that supports UPnP."""
+        from kukuri_sidecar.net.upnp import RouterRefuses, UpnpRouter
+
+        router, outer = None, None
+        try:
+            router = await UpnpRouter.find(own, gateway)
+            while True:
+                external = await router.open(port, self._lease_s, outer or port)
+                outer = external.port
+                self._tell(external, "UPnP")
+                await anyio.sleep(self._lease_s / 2)
+        except RouterRefuses as exc:
+            _log.debug("no port by UPnP: %s", exc)
+        finally:
+            if router and outer:
+                with anyio.move_on_after(REMOVE_S, shield=True), suppress(RouterRefuses):
+                    await router.close(outer)
+        self._tell(None)
+        return outer is not None
+
+    def _tell(self, external: SocketAddr | None, how: str = "") -> None:
+        if external != self.external:
+            self.external = external
+            if external:
+                _log.info("the router lets others in (%s)", how)
+            self._changed()

@@ -1,0 +1,51 @@
+"""Periodic change of the UDP port against tracking; off unless configured.
+
+Published records and notes of other peers then point to a dead port. The IP address stays visible; only
+relays hide it.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+
+import anyio
+
+from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.proto.core import Rng
+
+SPREAD = 0.25  # random part of the interval, either way: the time of the change must not identify us
+HOUR_S = 3600.0
+
+_log = logging.getLogger(__name__)
+
+
+class PortRotation:
+    """Calls ``change_port`` every ``net.port_hours`` hours."""
+
+    def __init__(self, config: Config, rng: Rng, change_port: Callable[[], Awaitable[None]]) -> None:
+        self._hours = config.net.port_hours
+        self._rng = rng
+        self._change_port = change_port
+        self._has_changed = anyio.Event()
+
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration."""
+        if config.net.port_hours != self._hours:
+            self._hours = config.net.port_hours
+            self._has_changed.set()
+
+    async def run(self) -> None:
+        """Change the port periodically until cancelled."""
+        while True:
+            self._has_changed = anyio.Event()
+            spread = 1 - SPREAD + 2 * SPREAD * self._rng.random()
+            with anyio.move_on_after(spread * HOUR_S * self._hours if self._hours else None) as waiting:
+                await self._has_changed.wait()
+            if not waiting.cancelled_caught:
+                continue
+            try:
+                await self._change_port()
+            except InvalidConfig as exc:  # the old port stays in use
+                _log.warning("no other port could be bound: %s", exc.message)

@@ -1,0 +1,139 @@
+"""Monitors whether UDP gets through, and sends probes when silence could mean that it does not."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import aclosing, suppress
+
+import anyio
+
+from kukuri_sidecar.errors import DialTimeout, SidecarError, UdpBlocked
+from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.net.relay_paths import RelayPaths
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.discovery.discovery import Discovery
+from kukuri_sidecar.node.events import Udp
+from kukuri_sidecar.node.reachability.udp_block_detector import LOOK_S, Seen, UdpBlockDetector, Wish
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.tally import Tally
+from kukuri_sidecar.wire.ids import EndpointId
+
+LATE_S = 1.0  # a connected peer that has acknowledged nothing for so long is silent
+ASK_S = 5.0  # timeout of the request over TCP
+
+
+class UdpMonitor:
+    """Feeds a ``UdpBlockDetector`` and sends its probes. Call ``look`` about once a second.
+
+    ``changed`` is called when the verdict changes, ``returned`` when UDP works again after it was blocked.
+    """
+
+    def __init__(
+        self,
+        *,
+        own_id: EndpointId,
+        endpoint: QuicEndpoint,
+        dht: Dht,
+        relays: RelayPaths,
+        discovery: Discovery,
+        tallies: Mapping[str, Tally],
+        timer_queue: TimerQueue,
+        changed: Callable[[], None],
+        returned: Callable[[], None],
+    ) -> None:
+        self._own_id = own_id
+        self._endpoint = endpoint
+        self._dht = dht
+        self._relays = relays
+        self._discovery = discovery
+        self._tallies = tallies
+        self._timer_queue = timer_queue
+        self._changed = changed
+        self._returned = returned
+        self._verdict: UdpBlockDetector | None = None  # None before the first look
+        self._was_blocked = False  # UDP was blocked and has not worked since
+        self._wants_answer = anyio.Event()
+
+    @property
+    def udp(self) -> Udp:
+        """The verdict of the last look."""
+        return self._verdict.udp if self._verdict else Udp.UNKNOWN
+
+    @property
+    def is_blocked(self) -> bool:
+        """Return whether UDP is blocked here."""
+        return self.udp is Udp.BLOCKED
+
+    @property
+    def is_local(self) -> bool:
+        """Return whether this machine itself blocks UDP."""
+        return self._verdict is not None and self._verdict.is_local
+
+    def network_changed(self) -> None:
+        """Reset the verdict, because it was about another network."""
+        self._was_blocked = False
+        if self._verdict:
+            self._verdict.restart(anyio.current_time())
+
+    def explain(self, error: SidecarError) -> SidecarError:
+        """Return the cause of a failed dial: UdpBlocked if UDP is blocked and no relay was tried."""
+        if self.is_blocked and isinstance(error, DialTimeout) and not _has_relay(error):
+            return UdpBlocked("no UDP gets through here, and no relay leads to this peer")
+        return error
+
+    def look(self, now: float | None = None) -> None:
+        """Update the verdict and report a change."""
+        now = anyio.current_time() if now is None else now
+        verdict = self._verdict = self._verdict or UdpBlockDetector(now)
+        before = verdict.udp
+        wish = verdict.observe(self._seen(verdict, now), now)
+        if Wish.ASK_HOSTS in wish:
+            self._dht.look_around()
+        if Wish.ASK_SERVER in wish:
+            self._wants_answer.set()
+        if verdict.is_in_doubt:
+            self._timer_queue.set(self, now + LOOK_S, self.look)
+        if verdict.udp is before:
+            return
+        self._changed()
+        if verdict.udp is Udp.BLOCKED:
+            self._was_blocked = True
+        elif verdict.udp is Udp.WORKS and self._was_blocked:
+            self._was_blocked = False
+            self._returned()
+
+    async def run(self) -> None:
+        """Send the requests over TCP that the detector asks for, until cancelled."""
+        while True:
+            await self._wants_answer.wait()
+            self._wants_answer = anyio.Event()
+            pkarr = self._discovery.provider("pkarr")
+            if pkarr is None:
+                continue  # a connected relay proves by itself that TCP works
+            with anyio.move_on_after(ASK_S), suppress(SidecarError):
+                async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]  # generators
+                    async for _ in records:
+                        break
+            self.look()
+
+    def _seen(self, verdict: UdpBlockDetector, now: float) -> Seen:
+        udp, answers = self._endpoint.udp_counters, [self._tallies["pkarr"].ok_at, self._relays.heard_at]
+        return Seen(
+            sent=udp.sent,
+            received=udp.received,
+            denied=udp.send_denied,
+            silent_hosts=len(self._silent_hosts(now)) if verdict.is_in_doubt else 0,
+            tcp_answered_at=max((at for at in answers if at is not None), default=None),
+        )
+
+    def _silent_hosts(self, now: float) -> set[str]:
+        return self._dht.silent_hosts | {
+            connection.address.host
+            for connection in self._endpoint.connections
+            if connection.address and connection.is_waiting_for_ack and now >= connection.heard_at + LATE_S
+        }
+
+
+def _has_relay(error: DialTimeout) -> bool:
+    tried = error.details["tried"]
+    return isinstance(tried, list) and any("://" in str(one) for one in tried)

@@ -1,0 +1,108 @@
+"""Rendezvous scheme ``announce``: members announce themselves in the DHT under the topic's infohash.
+
+This is an announce_peer of BEP 5. It is sent from the QUIC socket, so the DHT returns a dialable QUIC
+address. Anyone may announce any address, so a candidate counts only after the handshake.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AsyncExitStack
+from functools import partial
+
+import anyio
+
+from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers, LookupFinished, LookupId, PeersFound
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import Target, TopicId
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, announce_key
+
+ANNOUNCE_INTERVAL_S = 15 * 60.0  # DHT nodes forget an announce after 30 minutes
+# Pauses after a join. The first lookup is repeated at once, because only the later one of two simultaneous
+# announces finds the other. The further pauses are for peers that join a little later.
+FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
+EAGER_INTERVAL_S = 8.0  # between lookups while the topic has few neighbours
+CALM_INTERVAL_S = 45.0  # between later lookups: separated parts of a swarm must merge within a minute
+CALM_NEIGHBORS = 3
+EPOCH_OVERLAP_S = 3600.0  # this close to a change of epoch both keys are used, because clocks differ
+JITTER = 0.2
+
+
+class AnnounceScheme:
+    """Announces us for one topic and yields the addresses of others, until the iterator is closed."""
+
+    def __init__(
+        self,
+        dht: Dht,
+        topic_id: TopicId,
+        secret: bytes | None,
+        *,
+        port: int,
+        neighbors: Callable[[], int],
+        rng: Rng,
+        wall_ms: WallMs,
+        counters: RendezvousCounters,
+    ) -> None:
+        self._dht = dht
+        self._topic_id = topic_id
+        self._secret = secret
+        self._port = port
+        self._neighbors = neighbors
+        self._rng = rng
+        self._wall_ms = wall_ms
+        self._counters = counters
+
+    async def meet(self) -> AsyncGenerator[SocketAddr, None]:
+        """Announce and look up repeatedly; yield every address that is found, each time it is found."""
+        announced: dict[Target, float] = {}
+        first_pauses = iter(FIRST_PAUSES_S)
+        while True:
+            now = anyio.current_time()
+            keys = self._keys()
+            async with AsyncExitStack() as stack:  # all keys at once: near a change of epoch there are two
+                rounds = []
+                for key in keys:
+                    self._counters.lookups += 1
+                    due = now >= announced.get(key, -ANNOUNCE_INTERVAL_S) + ANNOUNCE_INTERVAL_S
+                    command = partial(self._announce, key) if due else partial(_get, key)
+                    rounds.append((key, await stack.enter_async_context(self._dht.lookup(command))))
+                for key, findings in rounds:
+                    is_stored = False
+                    async for finding in findings:
+                        match finding:
+                            case PeersFound(_, peers):
+                                for peer in peers:
+                                    yield peer
+                            case LookupFinished(_, report):
+                                is_stored |= report.write is not None and report.write.stored > 0
+                    if is_stored:  # else no node keeps our address, and the next lookup announces it again
+                        self._counters.announces += 1
+                        announced[key] = now - ANNOUNCE_INTERVAL_S * JITTER * self._rng.random()
+            announced = {key: at for key, at in announced.items() if key in keys}
+            if self._neighbors() >= CALM_NEIGHBORS:
+                pause = CALM_INTERVAL_S
+            else:
+                pause = next(first_pauses, EAGER_INTERVAL_S)
+            await anyio.sleep(pause * (1 + JITTER * (self._rng.random() - 0.5)))
+
+    def _announce(self, key: Target, lookup: LookupId) -> AnnouncePeer:
+        return AnnouncePeer(lookup, key, self._port)
+
+    def _keys(self) -> list[Target]:
+        """Return the infohashes that are valid now, the current epoch's first."""
+        seconds = self._wall_ms() / 1000
+        epoch = int(seconds // EPOCH_S)
+        epochs = [epoch]
+        if seconds - epoch * EPOCH_S < EPOCH_OVERLAP_S:
+            epochs.append(epoch - 1)
+        if (epoch + 1) * EPOCH_S - seconds < EPOCH_OVERLAP_S:
+            epochs.append(epoch + 1)
+        return [announce_key(self._topic_id, self._secret, e) for e in epochs]
+
+
+def _get(key: Target, lookup: LookupId) -> GetPeers:
+    return GetPeers(lookup, key)

@@ -1,0 +1,149 @@
+"""Rendezvous on the local network, without DHT, tickets or internet access.
+
+Sidecars show a tag for each of their topics (``wire.local_record``), and a peer that shares a topic is
+dialled at once. Plain iroh nodes show no tags. Only a topic without neighbours asks them, with a real
+connection and a gossip Join: few at a time, each node rarely, and a node that does not join is disconnected.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Protocol
+
+import anyio
+
+from kukuri_sidecar.node.discovery.provider import Discovered
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.rendezvous.search import TopicSearch
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.wire.addr import HostPort, PeerHint
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
+
+GUESS_AFTER_S = 2.0  # a sidecar in the topic would have answered long before
+GUESSES = 2  # plain nodes that are asked at once
+GUESS_EVERY_S = 10.0  # interval between such requests
+ANSWER_S = 7.0  # for the dial and the Join, which a Rust node that is not in the topic never answers
+GUESS_AGAIN_S = 600.0  # a node that did not join is asked again, because it may have joined by then
+
+
+class Announcer(Protocol):
+    """Announces our record on the local network."""
+
+    def topics_changed(self) -> None:
+        """Announce the record again, because ``LocalNetworkRendezvous.tags`` has changed."""
+
+    def introduce(self) -> None:
+        """Announce the record soon, for an endpoint that has just appeared."""
+
+    def network_changed(self) -> None:
+        """Announce the record again after a network change."""
+
+
+class LocalNetworkRendezvous:
+    """Matches topics that search for members with the endpoints on the local network."""
+
+    def __init__(self, own_id: EndpointId, peers: PeerPool, timer_queue: TimerQueue) -> None:
+        self.announcer: Announcer | None = None
+        self._own_id = own_id
+        self._peers = peers
+        self._timer_queue = timer_queue
+        self._searches: dict[TopicId, TopicSearch] = {}
+        self._here: dict[EndpointId, tuple[Discovered, tuple[bytes, ...] | None]] = {}
+        self._guessed: dict[EndpointId, float] = {}  # plain nodes, and when they may be asked again
+
+    # --- for the rendezvous service --------------------------------------------------------------------
+
+    def start(self, search: TopicSearch) -> None:
+        """Search for members of a topic, and show the topic's tag."""
+        running = self._searches.get(search.topic_id)
+        if running and running.plan == search.plan:
+            return
+        self._searches[search.topic_id] = search
+        self._guessed.clear()
+        for endpoint_id in list(self._here):
+            self._match(endpoint_id, [search])
+        self._topics_changed()
+
+    def stop(self, topic_id: TopicId) -> None:
+        """End the search, and no longer show the tag."""
+        if self._searches.pop(topic_id, None):
+            self._topics_changed()
+
+    def network_changed(self) -> None:
+        """Ask plain nodes again, and announce our record in the new network."""
+        self._guessed.clear()
+        if self.announcer:
+            self.announcer.network_changed()
+
+    # --- for local discovery ---------------------------------------------------------------------------
+
+    def tags(self) -> tuple[bytes, ...]:
+        """Return the tags for our record, the latest joined topics first."""
+        latest = list(reversed(self._searches.values()))[:MAX_TAGS]
+        return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
+
+    def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
+        """Handle a new or changed endpoint; ``tags`` is None for a plain iroh node."""
+        endpoint_id = discovered.endpoint_id
+        is_new = endpoint_id not in self._here
+        self._here[endpoint_id] = (discovered, tags)
+        if self._peers.knows(endpoint_id):
+            self._learn(discovered)
+        if self._match(endpoint_id, list(self._searches.values())) and is_new and self.announcer:
+            self.announcer.introduce()
+        if tags is None:
+            self._plan_guess(GUESS_AFTER_S)
+
+    def gone(self, endpoint_id: EndpointId) -> None:
+        """Forget an endpoint that has left; its connections are not touched."""
+        self._here.pop(endpoint_id, None)
+
+    # --- internal --------------------------------------------------------------------------------------
+
+    def _match(self, endpoint_id: EndpointId, searches: list[TopicSearch]) -> bool:
+        """Try the endpoint in every topic whose tag it shows; return whether there is one."""
+        discovered, tags = self._here[endpoint_id]
+        shared = [
+            search
+            for search in searches
+            if tags and topic_tag(search.topic_id, search.plan.secret, endpoint_id) in tags
+        ]
+        if shared:
+            self._learn(discovered)
+        for search in shared:
+            if not search.topics.knows(search.topic_id, endpoint_id):
+                search.topics.met(search.topic_id, endpoint_id)
+        return bool(shared)
+
+    def _learn(self, discovered: Discovered) -> None:
+        hosts = tuple(HostPort(*address) for address in discovered.addresses)
+        self._peers.learn(
+            PeerHint(discovered.endpoint_id, hosts, discovered.relay_urls), discovered.provenance
+        )
+
+    def _topics_changed(self) -> None:
+        if self.announcer:
+            self.announcer.topics_changed()
+        self._plan_guess(GUESS_AFTER_S)
+
+    def _plan_guess(self, pause_s: float) -> None:
+        if self._searches and any(tags is None for _, tags in self._here.values()):
+            self._timer_queue.set("guess nearby", anyio.current_time() + pause_s, self._guess)
+
+    def _guess(self, now: float) -> None:
+        """Ask a few plain nodes whether they are in the topics that have no neighbour."""
+        lonely = [search for search in self._searches.values() if not search.neighbors()]
+        self._guessed = {peer: at for peer, at in self._guessed.items() if now < at and peer in self._here}
+        plain = [peer for peer, (_, tags) in self._here.items() if tags is None and peer not in self._guessed]
+        for peer in plain[:GUESSES] if lonely else ():
+            self._guessed[peer] = now + GUESS_AGAIN_S
+            self._learn(self._here[peer][0])
+            for search in lonely:
+                search.topics.met(search.topic_id, peer)
+            self._timer_queue.set(("guessed", peer), now + ANSWER_S, partial(self._let_go, peer))
+        self._plan_guess(GUESS_EVERY_S)
+
+    def _let_go(self, peer: EndpointId, _: float) -> None:
+        if search := next(iter(self._searches.values()), None):
+            search.topics.asked_in_vain(peer)

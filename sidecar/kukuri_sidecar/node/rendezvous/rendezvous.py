@@ -1,0 +1,193 @@
+"""The rendezvous service: searches for members of each topic that wants it, from join to leave."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import TypeAlias
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+from anyio.lowlevel import checkpoint
+
+from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.config.fields import Scheme
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.events import Emit
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.rendezvous.announce_scheme import AnnounceScheme
+from kukuri_sidecar.node.rendezvous.candidate_dialer import Meet
+from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
+from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.keys import SecretKey
+
+Candidates: TypeAlias = AsyncGenerator[SocketAddr, None] | AsyncGenerator[EndpointId, None]
+
+
+OBSERVABLE: dict[Scheme, str] = {
+    "announce": "whoever knows a topic's name (and secret) finds our IP address in the DHT, for 30 min",
+    "tracker": "whoever knows a topic's name (and secret) finds our id and those of neighbours in the DHT",
+    "provider": "the providers for rendezvous hear our topics and what publish.provider lets them know",
+}
+"""What each scheme discloses, for ``privacy.describe``."""
+
+
+class Rendezvous:
+    """Starts and stops the searches. Without a DHT only providers and the local network are used."""
+
+    def __init__(
+        self,
+        *,
+        identity: SecretKey,
+        dht: Dht | None,
+        nearby: LocalNetworkRendezvous,
+        providers: ProviderRegistry,
+        own_ticket: Callable[[], str | None],
+        peers: PeerPool,
+        own_addresses: Callable[[], tuple[SocketAddr, ...]],
+        port: Callable[[], int],
+        emit: Emit,
+        rng: Rng,
+        wall_ms: WallMs,
+    ) -> None:
+        self._identity = identity
+        self._dht = dht
+        self._nearby = nearby
+        self._providers = providers
+        self._own_ticket = own_ticket
+        self._peers = peers
+        self._own_addresses = own_addresses
+        self._port = port
+        self._emit = emit
+        self._rng = rng
+        self._wall_ms = wall_ms
+        self.counters = RendezvousCounters()
+        self._tasks: TaskGroup | None = None
+        self._running: dict[TopicId, tuple[Plan, anyio.CancelScope]] = {}
+        self._wanted: dict[TopicId, TopicSearch] = {}
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Run the searches until cancelled, including those that were requested before."""
+        async with anyio.create_task_group() as tasks:
+            self._tasks = tasks
+            for search in self._wanted.values():
+                self._begin(search)
+            task_status.started()
+            await anyio.sleep_forever()
+
+    def start(self, search: TopicSearch) -> bool:
+        """Search for members of the topic from now on; return False when no scheme of the plan can work here.
+
+        A running search with the same plan continues, one with another plan is replaced. A plan without
+        schemes ends the search, and the topic is no longer shown on the local network.
+        """
+        if search.plan.schemes:
+            self._nearby.start(search)
+        else:
+            self._nearby.stop(search.topic_id)
+        running = self._running.get(search.topic_id)
+        if running is not None and running[0] == search.plan:
+            return True
+        self._end(search.topic_id)
+        if search.plan.schemes:
+            self._wanted[search.topic_id] = search
+            self._begin(search)
+        return not search.plan.schemes or bool(self._usable(search.plan))
+
+    def stop(self, topic_id: TopicId) -> None:
+        """Stop announcing and searching; DHT nodes forget our announces within 30 minutes."""
+        self._nearby.stop(topic_id)
+        self._end(topic_id)
+
+    def _end(self, topic_id: TopicId) -> None:
+        self._wanted.pop(topic_id, None)
+        if running := self._running.pop(topic_id, None):
+            running[1].cancel()
+
+    def use(self, dht: Dht | None) -> None:
+        """Use this DHT from now on, or none."""
+        self._dht = dht
+        self.network_changed()
+
+    def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
+        """Return the active schemes of each topic, ``provider`` only if there is a provider."""
+        has_providers = bool(self._providers.names("rendezvous"))
+        return {
+            topic_id: tuple(one for one in self._usable(plan) if one != "provider" or has_providers)
+            for topic_id, (plan, _) in self._running.items()
+        }
+
+    def network_changed(self) -> None:
+        """Restart every search, which announces our new address at once."""
+        self._nearby.network_changed()
+        for topic_id, search in self._wanted.items():
+            if running := self._running.pop(topic_id, None):
+                running[1].cancel()
+            self._begin(search)
+
+    def _usable(self, plan: Plan) -> tuple[Scheme, ...]:
+        return tuple(scheme for scheme in dict.fromkeys(plan.schemes) if self._dht or scheme == "provider")
+
+    def _begin(self, search: TopicSearch) -> None:
+        """Start the search. It can be stopped from now on, even before its first step."""
+        if self._tasks and self._usable(search.plan):
+            scope = anyio.CancelScope()
+            self._running[search.topic_id] = search.plan, scope
+            self._tasks.start_soon(self._run_search, search, scope)
+
+    async def _run_search(self, search: TopicSearch, scope: anyio.CancelScope) -> None:
+        meet = Meet(
+            search.topic_id, self._peers, search.topics, self._own_addresses, self._emit, self.counters
+        )
+        with scope:
+            await checkpoint()  # raises if the topic was left meanwhile
+            async with anyio.create_task_group() as tasks:
+                for scheme in self._usable(search.plan):
+                    tasks.start_soon(_run, meet, self._candidates(scheme, search))
+
+    def _candidates(self, scheme: Scheme, search: TopicSearch) -> Candidates:
+        if scheme == "provider":
+            return ProviderScheme(
+                self._providers,
+                search.topic_id,
+                self._peers,
+                own_ticket=self._own_ticket,
+                neighbors=lambda: len(search.neighbors()),
+                rng=self._rng,
+                counters=self.counters,
+            ).meet()
+        assert self._dht is not None  # noqa: S101 - else the scheme is not usable
+        if scheme == "tracker":
+            return TrackerScheme(
+                self._dht,
+                search.topic_id,
+                search.plan.secret,
+                identity=self._identity,
+                neighbors=search.neighbors,
+                message_hashes=search.message_hashes,
+                rng=self._rng,
+                wall_ms=self._wall_ms,
+                counters=self.counters,
+            ).meet()
+        return AnnounceScheme(
+            self._dht,
+            search.topic_id,
+            search.plan.secret,
+            port=self._port(),
+            neighbors=lambda: len(search.neighbors()),
+            rng=self._rng,
+            wall_ms=self._wall_ms,
+            counters=self.counters,
+        ).meet()
+
+
+async def _run(meet: Meet, candidates: Candidates) -> None:
+    async with aclosing(candidates):  # ends a running lookup together with the search
+        await meet.run(candidates)

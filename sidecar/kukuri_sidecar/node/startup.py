@@ -1,0 +1,111 @@
+"""Startup state of a node: options and profile turned into settings, identity and remembered data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.config.layers import Layer
+from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.dht.memory import DhtMemory
+from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.opinions import Opinion
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.hardening import harden
+from kukuri_sidecar.node.storage.memory import Memory, RememberedBan, RememberedTopic
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.proto.dht.saved import SavedNode
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.keys import SecretKey
+
+
+@dataclass(frozen=True, slots=True)
+class NodeOptions:
+    """Options of ``initialize``: ``config`` is a raw configuration layer, ``bundle`` a file's content."""
+
+    data_dir: Path | None = None  # None: the platform's default directory
+    ephemeral: bool = False
+    secret_key_seed: bytes | None = field(default=None, repr=False)
+    config: Layer = field(default_factory=dict)
+    bundle: bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Opened:
+    """What was found when the profile was opened."""
+
+    identity: identity.Origin
+    locked: tuple[str, ...]
+    warnings: tuple[str, ...]
+    restored_topics: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartupState:
+    """Everything that a node knows before it connects to the first peer."""
+
+    secret: SecretKey
+    settings: Settings
+    opened: Opened
+    profile: Profile | None
+    files: Memory | None
+    book: AddressBook
+    freshness: Freshness
+    opinions: Mapping[EndpointId, Opinion]
+    bans: Sequence[RememberedBan]
+    dht: Mapping[bool, SavedNode]  # key: is it IPv6?
+    topics: Sequence[RememberedTopic]
+    transient_topics: frozenset[str] = frozenset()  # ids of topics that a restart does not restore
+    wanted: tuple[EndpointId, ...] = ()  # peers that the host wants connected
+    kept: tuple[EndpointId, ...] = ()  # peers to dial in every later run too
+
+
+def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
+    """Check the configuration, load the identity and the saved state.
+
+    Blocks on the disk when there is a profile. Raises InvalidConfig, IdentityCorrupt or StorageError.
+    """
+    harden()
+    settings = Settings(bundle=options.bundle, host=options.config, profile=profile)
+    config, warnings = settings.config, list(settings.warnings)
+    secret, origin = identity.choose(options.secret_key_seed, profile)
+    files = Memory(profile) if profile else None
+    memory = files if config.persist_peers else None
+    topics = memory.topics() if memory else []
+    peers = memory.peers(wall_ms()) if memory else []
+    records = memory.records() if memory else []
+    opinions = memory.opinions() if memory else []
+    bans = memory.bans() if memory else []
+    keeps_dht = files and config.dht.persist_table  # also while the DHT is off: it may be enabled later
+    saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
+    warnings += files.warnings if files else []
+    most = config.limits.topics
+    if len(topics) > most:
+        warnings.append(f"{len(topics) - most} remembered topics are forgotten: limits.topics is {most}")
+        topics = topics[:most]
+    book, freshness = AddressBook(), Freshness(wall_ms)
+    for peer in peers:
+        book.prove(peer.id, peer.place, peer.seen_ms)
+    freshness.restore((record.id, record.timestamp_us) for record in records)
+    return StartupState(
+        secret=secret,
+        settings=settings,
+        opened=Opened(
+            origin,
+            settings.effective.locked,
+            tuple(warnings),
+            restored_topics=sum(not topic.is_paused for topic in topics),
+        ),
+        profile=profile,
+        files=files,
+        book=book,
+        freshness=freshness,
+        opinions={opinion.id: opinion.opinion for opinion in opinions},
+        bans=bans,
+        dht=saved,
+        topics=topics,
+        kept=tuple(peer.id for peer in peers if peer.is_kept),
+    )

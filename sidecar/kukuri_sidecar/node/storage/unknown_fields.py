@@ -1,0 +1,48 @@
+"""Preserves fields that only newer versions know: set apart when a file is read, put back when it is written.
+
+Works on plain JSON values and msgspec structs. Entries of a list are matched by their first field, an id.
+"""
+
+from __future__ import annotations
+
+from typing import Any, TypeAlias
+
+import msgspec
+
+Json: TypeAlias = Any  # any JSON value
+
+
+def strangers(raw: Json, known: object) -> dict[str, Json]:
+    """Return the members of ``raw`` for which ``known``, the struct decoded from it, has no field.
+
+    Those of a nested struct are stored under its field, those of a list of structs under field and id.
+    """
+    if not isinstance(known, msgspec.Struct) or not isinstance(raw, dict):
+        return {}
+    fields = known.__struct_fields__
+    out = {name: value for name, value in raw.items() if name not in fields}
+    for field in fields:
+        inner, value = raw.get(field), getattr(known, field)
+        found = strangers(inner, value)
+        if isinstance(value, list) and isinstance(inner, list):
+            pairs = ((_id(entry), strangers(old, entry)) for old, entry in zip(inner, value, strict=True))
+            found = {name: unknown for name, unknown in pairs if unknown}
+        if found:
+            out[field] = found
+    return out
+
+
+def with_strangers(value: Json, found: dict[str, Json]) -> Json:
+    """Add what ``strangers`` found to ``value``, the struct as plain JSON; removed entries are skipped."""
+    if isinstance(value, list):
+        return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]
+    if not isinstance(value, dict):
+        return value
+    known = {
+        name: with_strangers(inner, found[name]) if name in found else inner for name, inner in value.items()
+    }
+    return known | {name: inner for name, inner in found.items() if name not in value}
+
+
+def _id(entry: object) -> Json:
+    return getattr(entry, entry.__struct_fields__[0]) if isinstance(entry, msgspec.Struct) else None

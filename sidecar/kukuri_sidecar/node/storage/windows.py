@@ -1,0 +1,44 @@
+"""Access control lists on Windows, where a file's mode does not say who may read it."""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from pathlib import Path
+
+if sys.platform == "win32":
+    import ctypes
+    from ctypes import byref, wintypes
+
+    CURRENT_PROCESS_TOKEN = -4  # winnt.h, GetCurrentProcessToken
+    TOKEN_USER = 1  # winnt.h, TOKEN_INFORMATION_CLASS
+    DACL_SECURITY_INFORMATION = 4  # winnt.h
+    SDDL_REVISION_1 = 1  # sddl.h
+
+    _advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
+
+    def close_to_others(path: Path) -> None:
+        """Let only the user of this process open a file. Raises OSError if the disk has no access lists."""
+        _check(_advapi32.SetFileSecurityW(str(path), DACL_SECURITY_INFORMATION, _ours_alone()))
+
+    @cache
+    def _ours_alone() -> ctypes.c_void_p:
+        """Return a security descriptor that stays valid as long as the process.
+
+        It names the user instead of the file's owner, which is a whole group after a start as administrator.
+        """
+        found, size = ctypes.create_string_buffer(256), wintypes.DWORD()
+        token = wintypes.HANDLE(CURRENT_PROCESS_TOKEN)
+        _check(_advapi32.GetTokenInformation(token, TOKEN_USER, found, len(found), byref(size)))
+        user, descriptor = wintypes.LPWSTR(), ctypes.c_void_p()
+        _check(_advapi32.ConvertSidToStringSidW(ctypes.c_void_p.from_buffer(found), byref(user)))
+        _check(
+            _advapi32.ConvertStringSecurityDescriptorToSecurityDescriptorW(
+                f"D:P(A;;FA;;;{user.value})", SDDL_REVISION_1, byref(descriptor), None
+            )
+        )
+        return descriptor
+
+    def _check(is_done: int) -> None:
+        if not is_done:
+            raise ctypes.WinError(ctypes.get_last_error())

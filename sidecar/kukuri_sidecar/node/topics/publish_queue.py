@@ -1,0 +1,175 @@
+"""Published messages that wait for a topic's first neighbour, or for acknowledgements."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+import anyio
+
+from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.node.events import Emit, TopicPublished
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+
+MAX_QUEUED_MESSAGES = 64  # per isolated topic
+MAX_OPEN_RECEIPTS = 1024  # messages that await confirmation, in all topics
+RECEIPT_TIMEOUT_S = 30.0  # for so long the payload cache can repair a loss
+CONFIRM_NEIGHBORS = 2  # acknowledgements needed for ``acked``, or one if it was sent to one neighbour only
+
+
+@dataclass(eq=False, slots=True)
+class Receipt:
+    """Counts the neighbours whose QUIC stack has acknowledged one message."""
+
+    on_change: Callable[[Receipt], None]
+    sent_to: int = 0
+    acked_by: int = 0
+    _peers: dict[EndpointId, None] = field(default_factory=dict)
+
+    def note_sent(self, peer: EndpointId) -> bool:
+        """Record that the message is sent to ``peer``; return False if it was before, as it counts once."""
+        if peer in self._peers:
+            return False
+        self._peers[peer] = None
+        self.sent_to += 1
+        return True
+
+    def note_ack(self) -> None:
+        """Record that another neighbour has acknowledged the whole message."""
+        self.acked_by += 1
+        self.on_change(self)
+
+
+@dataclass(frozen=True, slots=True)
+class QueuedMessage:
+    """A message that waits for the topic's first neighbour until ``expires_at`` (monotonic seconds)."""
+
+    message_id: MessageId
+    content: bytes
+    neighbors_only: bool
+    expires_at: float
+
+
+class Queue:
+    """Waiting messages of one topic, oldest first; kept in memory only."""
+
+    def __init__(self, topic_id: TopicId, timer_queue: TimerQueue, emit: Emit) -> None:
+        self._topic_id = topic_id
+        self._timer_queue = timer_queue
+        self._emit = emit
+        self._messages: deque[QueuedMessage] = deque()
+
+    def __len__(self) -> int:
+        return len(self._messages)
+
+    def require_room(self) -> None:
+        """Raise LimitReached when ``MAX_QUEUED_MESSAGES`` are waiting."""
+        if len(self._messages) >= MAX_QUEUED_MESSAGES:
+            raise LimitReached(
+                "as many messages as allowed wait for the first neighbour",
+                limit="queued_messages",
+                max=MAX_QUEUED_MESSAGES,
+                retry_at_ms=None,
+            )
+
+    def add(self, message: QueuedMessage) -> None:
+        """Add a message. Raises LimitReached as ``require_room`` does."""
+        self.require_room()
+        self._messages.append(message)
+        self._arm()
+
+    def take_all(self, now: float) -> list[QueuedMessage]:
+        """Empty the queue and return the messages that have not expired."""
+        self._expire(now)
+        messages, self._messages = list(self._messages), deque()
+        self._arm()
+        return messages
+
+    def fail_all(self) -> None:
+        """Report every waiting message as failed, because the topic is being left."""
+        for message in self._messages:
+            self._emit(TopicPublished(self._topic_id, message.message_id, "failed", 0))
+        self._messages.clear()
+        self._arm()
+
+    def _expire(self, now: float) -> None:
+        kept: deque[QueuedMessage] = deque()
+        for message in self._messages:
+            if now >= message.expires_at:
+                self._emit(TopicPublished(self._topic_id, message.message_id, "expired", 0))
+            else:
+                kept.append(message)
+        self._messages = kept
+        self._arm()
+
+    def _arm(self) -> None:
+        key = ("queue", self._topic_id)
+        if self._messages:
+            self._timer_queue.set(key, min(message.expires_at for message in self._messages), self._expire)
+        else:
+            self._timer_queue.cancel(key)
+
+
+class Receipts:
+    """Messages that await confirmation: ``acked`` by enough neighbours, else ``expired``.
+
+    A message that is published twice has two receipts and causes two events.
+    """
+
+    def __init__(self, timer_queue: TimerQueue, emit: Emit) -> None:
+        self._timer_queue = timer_queue
+        self._emit = emit
+        self._open: dict[Receipt, tuple[TopicId, MessageId]] = {}
+        self._by_message: dict[tuple[TopicId, MessageId], list[Receipt]] = {}
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bound: name -> (used, limit)."""
+        return {"open_receipts": (len(self._open), MAX_OPEN_RECEIPTS)}
+
+    def require_room(self) -> None:
+        """Raise LimitReached when ``MAX_OPEN_RECEIPTS`` are open."""
+        if len(self._open) >= MAX_OPEN_RECEIPTS:
+            raise LimitReached(
+                "as many confirmations as allowed are awaited",
+                limit="open_receipts",
+                max=MAX_OPEN_RECEIPTS,
+                retry_at_ms=None,
+            )
+
+    def open(self, topic_id: TopicId, message_id: MessageId, *, promised: bool = False) -> Receipt:
+        """Create a receipt for a message. Raises LimitReached as ``require_room`` does.
+
+        ``promised`` skips the limit, for a message from a queue: it was accepted earlier, and the queue has
+        its own limit.
+        """
+        if not promised:
+            self.require_room()
+        receipt = Receipt(self._on_ack)
+        self._open[receipt] = (topic_id, message_id)
+        self._by_message.setdefault((topic_id, message_id), []).append(receipt)
+        deadline = anyio.current_time() + RECEIPT_TIMEOUT_S
+        self._timer_queue.set(("receipt", receipt), deadline, lambda _: self._settle(receipt, "expired"))
+        return receipt
+
+    def of(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
+        """Return the receipts of a message that is about to be sent to a neighbour."""
+        return self._by_message.get((topic_id, message_id), ())
+
+    def _on_ack(self, receipt: Receipt) -> None:
+        if receipt.acked_by >= min(CONFIRM_NEIGHBORS, receipt.sent_to):
+            self._settle(receipt, "acked")
+
+    def _settle(self, receipt: Receipt, state: str) -> None:
+        key = self._open.pop(receipt, None)
+        if key:
+            self._timer_queue.cancel(("receipt", receipt))
+            same = self._by_message[key]
+            same.remove(receipt)
+            if not same:
+                del self._by_message[key]
+            self._emit(TopicPublished(*key, state, receipt.acked_by))

@@ -1,0 +1,43 @@
+"""Round-robin scheduling of connections while the upload cap is reached."""
+
+from __future__ import annotations
+
+import anyio
+
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.bandwidth import Bandwidth
+from kukuri_sidecar.node.topics.gossip_link import GossipLink
+
+LEAST_TURN_S = 0.01  # sends several packets at once instead of waking up for each
+
+
+class SendTurns:
+    """Links that wait for the upload cap, in order; each sends one payload per turn."""
+
+    def __init__(self, bandwidth: Bandwidth, timer_queue: TimerQueue) -> None:
+        self._bandwidth = bandwidth
+        self._timer_queue = timer_queue
+        self._links: dict[GossipLink, None] = {}
+
+    def wait(self, link: GossipLink) -> None:
+        """Let the link send in its turn, as soon as the cap allows."""
+        if not self._links:
+            now = anyio.current_time()
+            wait_s = max(LEAST_TURN_S, self._bandwidth.up_wait_s(now))
+            self._timer_queue.set("turns", now + wait_s, self.take)
+        self._links[link] = None
+
+    def leave(self, link: GossipLink) -> None:
+        """Remove a closed link."""
+        self._links.pop(link, None)
+
+    def take(self, now: float) -> None:
+        """Let the links send in turn while the cap allows; the others keep waiting."""
+        links, self._links = self._links, {}
+        while links and not self._bandwidth.up_wait_s(now):
+            link = next(iter(links))
+            del links[link]
+            if link.release(now, most=1) and link.held.size:  # else the peer accepts no more for now
+                links[link] = None
+        for link in links:
+            self.wait(link)

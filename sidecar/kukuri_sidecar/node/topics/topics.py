@@ -1,0 +1,514 @@
+"""The topic service: joins, leaves and publishes for the host, and keeps looking for neighbours."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter, deque
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+import anyio
+
+from kukuri_sidecar.errors import LimitReached, ModeMismatch, SidecarError, UnknownTopic
+from kukuri_sidecar.net.clock import Instants, WallMs
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.events import Emit, NeighborDown, NeighborUp, TopicChanged, TopicState
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.storage.memory import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.bandwidth import Bandwidth
+from kukuri_sidecar.node.topics.deliveries import Deliveries
+from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
+from kukuri_sidecar.node.topics.info import TopicInfo, describe
+from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
+from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, Receipt, Receipts
+from kukuri_sidecar.node.topics.publisher import Published, Publisher
+from kukuri_sidecar.node.topics.swarm import Swarm
+from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.events import (
+    Delivered,
+    JoinTopic,
+    NetworkChanged,
+    PeersDiscovered,
+    QuitTopic,
+    SetOwnData,
+)
+from kukuri_sidecar.proto.gossip.state import GossipCore
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.hashes import content_hash
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+
+LATEST_MESSAGES = 5  # as many as a tracker record can hold
+FEW_NEIGHBORS = 3  # with fewer, a member found by rendezvous is asked to become a neighbour
+
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class JoinRequest:
+    """Parameters of ``topic.join``; None means the configured default."""
+
+    topic_id: TopicId
+    name: str | None
+    bootstrap: tuple[PeerHint, ...]
+    mode: Mode | None
+    max_message_bytes: int | None
+    remember: bool | None = None
+    rendezvous: Plan | None = None  # None: unchanged if the topic is already joined
+
+
+@dataclass(frozen=True, slots=True)
+class Joined:
+    """Result of a join; events report when the topic has a neighbour."""
+
+    topic_id: TopicId
+    state: TopicState
+    mode: Mode
+    max_payload_bytes: int
+    created: bool
+
+
+class Topics:
+    """All topics of one node. Call it on the event loop; no method waits for the network."""
+
+    def __init__(
+        self,
+        *,
+        own_id: EndpointId,
+        core_config: GossipConfig,
+        config: Config,
+        peers: PeerPool,
+        timer_queue: TimerQueue,
+        emit: Emit,
+        rng: Rng,
+        wall_ms: WallMs,
+        bootstrap: tuple[PeerHint, ...],
+        envelopes: Envelopes,
+        bandwidth: Bandwidth,
+        rendezvous: Rendezvous | None = None,
+    ) -> None:
+        self._rendezvous = rendezvous
+        self._bootstrap = bootstrap
+        self._own_id = own_id
+        self._config = config
+        self._peers = peers
+        self._timer_queue = timer_queue
+        self._emit = emit
+        self._rng = rng
+        self._instants = Instants(wall_ms)
+        self._topics: dict[TopicId, JoinedTopic] = {}
+        self._paused: dict[TopicId, JoinedTopic] = {}  # left, but kept for a later join
+        self.counters = TopicTotals()
+        self._deliveries = Deliveries(self._topics, self.counters, envelopes, timer_queue, emit, wall_ms)
+        core = GossipCore(
+            own_id,
+            rng,
+            content_hash,
+            core_config,
+            self._deliveries.accept,
+            lambda peer: self.swarm.takes_copies(peer),
+        )
+        self.swarm = Swarm(core, peers, timer_queue, self, config, bandwidth)
+        self._receipts = Receipts(timer_queue, emit)
+        self._publisher = Publisher(
+            config, self.swarm, self._receipts, self.counters, envelopes, self._instants
+        )
+
+    # --- requests of the host --------------------------------------------------------------------------
+
+    async def join(self, request: JoinRequest) -> Joined:
+        """Join a topic, resume a paused one, or extend a joined one; never waits for the network.
+
+        Raises ModeMismatch when a joined topic has another mode or message size, LimitReached beyond
+        ``limits.topics``.
+        """
+        now = anyio.current_time()
+        if request.topic_id in self._paused:
+            return await self._resume(self._paused.pop(request.topic_id), request)
+        topic = self._topics.get(request.topic_id)
+        created = topic is None
+        if topic is None:
+            topic = self._create(request)
+        elif (request.mode or topic.mode) is not topic.mode:
+            raise ModeMismatch(f"the topic is joined in mode {topic.mode}")
+        elif (request.max_message_bytes or topic.max_message_bytes) != topic.max_message_bytes:
+            raise ModeMismatch(f"the topic is joined with {topic.max_message_bytes} bytes per message")
+        topic.name = topic.name or request.name
+        topic.remember = topic.remember if request.remember is None else request.remember
+        if created:
+            self.counters.joins += 1
+            self.swarm.handle(JoinTopic(topic.topic_id, (), topic.max_message_bytes))
+        topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in request.bootstrap)
+        self._extend(topic, request.bootstrap + (self._bootstrap if created else ()), now)
+        if created:
+            topic.join.add(self.swarm.linked_peers, now)  # connected peers may be in this topic as well
+        self._supervise(topic, now)
+        if created or request.rendezvous:
+            topic.plan = request.rendezvous
+            self._search(topic)
+        return Joined(topic.topic_id, topic.join.state, topic.mode, topic.max_payload_bytes, created)
+
+    def configure(self, config: Config, bootstrap: tuple[PeerHint, ...]) -> None:
+        """Apply a changed configuration; every topic asks new ``bootstrap`` peers at once.
+
+        Joined topics keep their mode and message size, and stay joined beyond a lower limit.
+        """
+        before, self._config = self._config, config
+        known, self._bootstrap = self._bootstrap, bootstrap
+        if config.limits.publish_per_s != before.limits.publish_per_s:
+            self._publisher.configure(config)
+        self.swarm.configure(config)
+        now = anyio.current_time()
+        fresh = tuple(hint for hint in bootstrap if hint not in known)
+        for topic in self._topics.values():
+            self._extend(topic, fresh, now)
+            self._supervise(topic, now)
+            if topic.plan is None and config.rendezvous != before.rendezvous:
+                self._search(topic)
+
+    async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:
+        """Leave a topic; ``forget`` deletes it, otherwise it is kept as paused.
+
+        Raises UnknownTopic when it is neither joined nor paused.
+        """
+        topic = self._paused.get(topic_id) or self._require(topic_id)
+        state = TopicState.LEFT if forget else TopicState.PAUSED
+        if topic_id in self._topics:
+            self._leave(topic, state)
+        elif forget:
+            self._emit(TopicChanged(topic_id, state, 0, None, None))
+        if forget:
+            self._paused.pop(topic_id, None)
+        else:
+            self._paused[topic_id] = topic
+        return state
+
+    def leave_all(self) -> int:
+        """Leave all joined topics; return their number."""
+        topics = list(self._topics.values())
+        for topic in topics:
+            self._leave(topic)
+        return len(topics)
+
+    def publish(
+        self,
+        topic_id: TopicId,
+        payload: bytes,
+        *,
+        neighbors_only: bool,
+        queue: bool,
+        queue_ttl_s: float,
+        confirm: bool,
+    ) -> Published:
+        """Send ``payload`` to the topic's neighbours, or queue it until there is one; the result says which.
+
+        Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (without ``queue``),
+        RateLimited (above the configured rate, or while all neighbours are behind), LimitReached when too
+        many messages wait.
+        """
+        return self._publisher.publish(
+            self._require(topic_id),
+            payload,
+            neighbors_only=neighbors_only,
+            queue=queue,
+            queue_ttl_s=queue_ttl_s,
+            confirm=confirm,
+        )
+
+    def list(self, topic_ids: Sequence[TopicId] | None) -> list[TopicInfo]:
+        """Describe the joined and paused topics, or those of them that are in ``topic_ids``."""
+        known = self._topics | self._paused
+        now = anyio.current_time()
+        return [
+            self._info(known[topic_id], now)
+            for topic_id in (known if topic_ids is None else topic_ids)
+            if topic_id in known
+        ]
+
+    def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
+        """Return the topics in which the peer is our neighbour."""
+        return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)
+
+    def set_own_data(self, data: bytes) -> None:
+        """Set our addresses for other members; they are sent with the next Join, Neighbor or Shuffle."""
+        self.swarm.handle(SetOwnData(data))
+
+    def network_changed(self) -> None:
+        """Look for neighbours and for separated parts of every topic now, after a network change or sleep."""
+        now = anyio.current_time()
+        self.swarm.handle(NetworkChanged())
+        for topic in self._topics.values():
+            topic.join.network_changed(now)
+            self._supervise(topic, now)
+
+    def states(self) -> Counter[TopicState]:
+        """Count the topics in each state."""
+        states = Counter(topic.join.state for topic in self._topics.values())
+        states[TopicState.PAUSED] = len(self._paused)
+        return states
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the bounds, those of one topic for the fullest: name -> (used, limit)."""
+        candidates = [len(topic.join.candidates) for topic in self._topics.values()]
+        return {
+            "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
+            "topic_candidates": (max(candidates, default=0), MAX_CANDIDATES),
+            "queued_messages": (max(self.queued_messages, default=0), MAX_QUEUED_MESSAGES),
+            **self._receipts.fill(),
+            **self._deliveries.fill(),
+            **self.swarm.fill(),
+        }
+
+    @property
+    def queued_messages(self) -> tuple[int, ...]:
+        """Number of messages per topic that wait for a first neighbour."""
+        return tuple(len(topic.queue) for topic in self._topics.values())
+
+    def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
+        """Return what a restart needs to restore the topics: those with ``remember``, or all of them."""
+        return [
+            RememberedTopic(
+                topic_id=topic.topic_id.hex(),
+                name=topic.name,
+                mode=topic.mode,
+                max_message_bytes=topic.max_message_bytes,
+                members=[member.hex() for member in topic.join.candidates[-MAX_MEMBERS_PER_TOPIC:]],
+                rendezvous=None if topic.plan is None else RememberedPlan.of(topic.plan),
+                is_paused=topic.topic_id in self._paused,
+            )
+            for topic in (self._topics | self._paused).values()
+            if topic.remember or all_of_them
+        ]
+
+    async def restore(self, remembered: RememberedTopic, *, remember: bool = True) -> None:
+        """Join a topic of the last run, or keep it paused; the saved members are its first candidates."""
+        request = JoinRequest(
+            topic_id=remembered.id,
+            name=remembered.name,
+            bootstrap=tuple(PeerHint(member) for member in remembered.member_ids),
+            mode=remembered.mode,
+            max_message_bytes=remembered.max_message_bytes,
+            remember=remember,
+            rendezvous=None if remembered.rendezvous is None else remembered.rendezvous.plan,
+        )
+        if not remembered.is_paused:
+            await self.join(request)
+            return
+        topic = self._create(request)
+        topic.remember, topic.plan = remember, request.rendezvous
+        topic.join.add(remembered.member_ids, anyio.current_time())
+        self._paused[remembered.id] = self._topics.pop(remembered.id)
+
+    # --- events of the swarm ---------------------------------------------------------------------------
+
+    def max_message_bytes(self, topic_id: TopicId) -> int | None:
+        """Return the frame limit of a joined topic, None for any other topic."""
+        topic = self._topics.get(topic_id)
+        return topic.max_message_bytes if topic else None
+
+    def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
+        """Return the receipts of a message that is about to be sent."""
+        return self._receipts.of(topic_id, message_id)
+
+    def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Report the neighbour and send the messages that waited for it."""
+        topic = self._topics.get(topic_id)
+        if topic is None:
+            return
+        now = anyio.current_time()
+        topic.join.neighbor_up(peer)
+        topic.last_error = None
+        self._emit(NeighborUp(topic_id, peer))
+        self._show(topic, now, None)
+        self._timer_queue.cancel(("attempt", topic_id))
+        if topic.queue:
+            # In the next loop pass, because the core is still reporting its neighbours.
+            self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
+
+    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: str) -> None:
+        """Report the loss; after the last neighbour the search starts at once."""
+        self._emit(NeighborDown(topic_id, peer, reason))
+        topic = self._topics.get(topic_id)
+        if topic is None:
+            return
+        now = anyio.current_time()
+        topic.join.neighbor_down(peer, now)
+        if not topic.join.neighbors:
+            topic.join.add(self.swarm.passive_view(topic_id), now)
+        self._show(topic, now, reason)
+        self._book_attempt(topic)
+
+    def delivered(self, message: Delivered) -> None:
+        """Report a message to the host."""
+        self._deliveries.deliver(message)
+
+    def linked(self, peer: EndpointId) -> None:
+        """Try a newly connected peer in every topic that has no neighbour."""
+        now = anyio.current_time()
+        for topic in self._topics.values():
+            if not topic.join.neighbors and topic.join.add([peer], now):
+                self._book_attempt(topic)
+
+    def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
+        """Record why a candidate could not be dialled."""
+        now = anyio.current_time()
+        for topic in self._topics.values():
+            if peer in topic.join.candidates:
+                topic.last_error = error.kind
+                topic.join.unreachable(peer, now)
+                self._book_attempt(topic)
+
+    def met(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Try a peer that rendezvous found; only the gossip protocol shows whether it is a member."""
+        topic = self._topics.get(topic_id)
+        if topic is None or peer == self._own_id:
+            return
+        now = anyio.current_time()
+        topic.join.add([peer], now)
+        if topic.join.neighbors:
+            self.swarm.handle(PeersDiscovered(topic_id, (peer,)))
+            if len(topic.join.neighbors) < FEW_NEIGHBORS:
+                self.swarm.handle(JoinTopic(topic_id, (peer,)))
+        self._supervise(topic, now)
+
+    def asked_in_vain(self, peer: EndpointId) -> None:
+        """Forget a peer that was asked on a mere guess and did not become a neighbour."""
+        for topic in self._topics.values():
+            topic.join.dismiss(peer)
+
+    def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
+        """Return whether the peer is our neighbour in the topic."""
+        topic = self._topics.get(topic_id)
+        return topic is not None and peer in topic.join.neighbors
+
+    # --- joining ---------------------------------------------------------------------------------------
+
+    def _create(self, request: JoinRequest) -> JoinedTopic:
+        maximum = self._config.limits.topics
+        if len(self._topics) + len(self._paused) >= maximum:
+            raise LimitReached(
+                "as many topics as allowed are joined", limit="topics", max=maximum, retry_at_ms=None
+            )
+        topic = JoinedTopic(
+            topic_id=request.topic_id,
+            name=request.name,
+            mode=request.mode or Mode(self._config.gossip.mode),
+            max_message_bytes=request.max_message_bytes or self._config.gossip.max_message_bytes,
+            join=JoinSupervisor(self._own_id, self._rng),
+            queue=Queue(request.topic_id, self._timer_queue, self._emit),
+        )
+        self._topics[request.topic_id] = topic
+        return topic
+
+    def _extend(self, topic: JoinedTopic, hints: Sequence[PeerHint], now: float) -> None:
+        """Add peers that the host names as candidates; a topic with neighbours sends them a Join at once."""
+        for hint in hints:
+            self._peers.learn(hint, "bootstrap")
+        wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._own_id]
+        fresh = topic.join.add(wanted, now, by_host=True)
+        if fresh and topic.join.neighbors:
+            self.swarm.handle(JoinTopic(topic.topic_id, tuple(fresh)))
+
+    async def _resume(self, paused: JoinedTopic, request: JoinRequest) -> Joined:
+        """Join a paused topic again with its settings, candidates and counters."""
+        request = replace(
+            request,
+            name=paused.name or request.name,
+            mode=request.mode or paused.mode,
+            max_message_bytes=request.max_message_bytes or paused.max_message_bytes,
+            remember=paused.remember if request.remember is None else request.remember,
+            rendezvous=request.rendezvous or paused.plan,
+        )
+        try:
+            joined = await self.join(request)
+        except LimitReached:  # the limit was lowered meanwhile
+            self._paused[request.topic_id] = paused
+            raise
+        topic, now = self._topics[request.topic_id], anyio.current_time()
+        topic.messages_in, topic.messages_out = paused.messages_in, paused.messages_out
+        topic.invalid, topic.last_received_ms = paused.invalid, paused.last_received_ms
+        topic.bootstrap = paused.bootstrap | topic.bootstrap
+        topic.join.add(paused.join.candidates, now)
+        self._supervise(topic, now)
+        return replace(joined, created=False, state=topic.join.state)
+
+    def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT) -> None:
+        del self._topics[topic.topic_id]
+        if self._rendezvous:
+            self._rendezvous.stop(topic.topic_id)
+        self.swarm.handle(QuitTopic(topic.topic_id))
+        self._timer_queue.cancel(("attempt", topic.topic_id))
+        self._timer_queue.cancel(("send queue", topic.topic_id))
+        topic.queue.fail_all()
+        topic.join.neighbors.clear()
+        self._emit(TopicChanged(topic.topic_id, state, 0, None, None))
+        candidates = {peer for other in self._topics.values() for peer in other.join.candidates}
+        for peer in self._peers.dialled_for_topics:
+            if peer not in candidates and not self.swarm.needs(peer):
+                self.swarm.let_go(peer)
+
+    def _search(self, topic: JoinedTopic) -> None:
+        """Let rendezvous search by the topic's current plan, instead of an earlier one."""
+        if self._rendezvous is None:
+            return
+        plan = topic.plan or Plan(tuple(self._config.rendezvous.schemes))
+        if "tracker" in plan.schemes and topic.latest is None:
+            topic.latest = deque(maxlen=LATEST_MESSAGES)
+        self._rendezvous.start(
+            TopicSearch(
+                topic_id=topic.topic_id,
+                plan=plan,
+                topics=self,
+                neighbors=lambda: tuple(topic.join.neighbors),
+                message_hashes=lambda: tuple(topic.latest or ()),
+            )
+        )
+
+    def _supervise(self, topic: JoinedTopic, now: float) -> None:
+        """Send the Joins that are due, and set the timer for the next ones."""
+        supervisor = topic.join
+        while now >= supervisor.deadline:
+            chosen = supervisor.on_deadline(now)
+            if chosen:
+                self.swarm.handle(JoinTopic(topic.topic_id, tuple(chosen)))
+        self._show(topic, now, topic.last_error)
+        self._book_attempt(topic)
+
+    def _book_attempt(self, topic: JoinedTopic) -> None:
+        key = ("attempt", topic.topic_id)
+        self._timer_queue.set(key, topic.join.deadline, lambda now: self._supervise(topic, now))
+
+    def _show(self, topic: JoinedTopic, now: float, reason: str | None) -> None:
+        """Emit a TopicChanged event if the state or the number of neighbours has changed."""
+        current = (topic.join.state, len(topic.join.neighbors))
+        if current != topic.shown:
+            topic.shown = current
+            _log.info("%s is %s with %d neighbours", topic.topic_id.short(), *current)
+            next_ms = self._instants.date_ms(topic.join.next_attempt, now)
+            self._emit(TopicChanged(topic.topic_id, current[0], current[1], next_ms, reason))
+
+    # --- small helpers ---------------------------------------------------------------------------------
+
+    def _require(self, topic_id: TopicId) -> JoinedTopic:
+        topic = self._topics.get(topic_id)
+        if topic is None:
+            raise UnknownTopic("this topic is not joined")
+        return topic
+
+    def _info(self, topic: JoinedTopic, now: float) -> TopicInfo:
+        connections = filter(None, map(self._peers.connection, topic.join.neighbors))
+        return describe(
+            topic,
+            is_paused=topic.topic_id in self._paused,
+            paths={connection.path for connection in connections},
+            bootstrap=topic.bootstrap | dict.fromkeys(hint.endpoint_id for hint in self._bootstrap),
+            connected={self._own_id, *self.swarm.linked_peers},
+            instants=self._instants,
+            now=now,
+        )

@@ -1,0 +1,72 @@
+"""Detection of peers that announce payloads which do not exist."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Container
+from math import inf
+
+from kukuri_sidecar.wire.ids import EndpointId, MessageId
+
+MAX_UNKEPT = 2_000  # announcements on record; beyond this the oldest are forgotten without a verdict
+MAX_BRINGERS = 256  # more than can be connected; beyond this the peer with the oldest delivery is forgotten
+OWN_DELAY_S = 1.0  # a deadline noticed later than this means that our process stalled
+
+
+class UndeliveredAnnouncements:
+    """Payloads that a peer announced and did not deliver to us.
+
+    They count against the peer only if no other peer delivers them either, and if it delivered no other
+    payload meanwhile: on an overloaded link or machine, announcements overtake payloads. A peer that mixes
+    false announcements with real payloads can do no more harm than the other limits allow.
+
+    ``due`` is when ``judge`` must run: ``patience_s`` after the first announcement of a payload.
+    """
+
+    __slots__ = ("_brought_at", "_patience_s", "_promises", "due")
+
+    def __init__(self, patience_s: float) -> None:
+        self._patience_s = patience_s
+        self._promises: deque[tuple[float, MessageId, EndpointId]] = deque(maxlen=MAX_UNKEPT)
+        # Time of each peer's last delivery, the latest last; kept only while there are promises.
+        self._brought_at: dict[EndpointId, float] = {}
+        self.due = inf
+
+    def __len__(self) -> int:
+        return len(self._promises)
+
+    @property
+    def bringers(self) -> int:
+        """Number of peers that are known to deliver payloads."""
+        return len(self._brought_at)
+
+    def add(self, peer: EndpointId, message_id: MessageId, heard_at: float) -> None:
+        """Record that ``peer`` did not deliver a payload that was first announced at ``heard_at``."""
+        self._promises.append((heard_at, message_id, peer))
+        self._look()
+
+    def brought(self, peer: EndpointId, now: float) -> None:
+        """Record that ``peer`` delivered some payload; unnecessary while ``due`` is infinite."""
+        self._brought_at.pop(peer, None)
+        if len(self._brought_at) >= MAX_BRINGERS:
+            del self._brought_at[next(iter(self._brought_at))]
+        self._brought_at[peer] = now
+
+    def judge(self, seen: Container[bytes], now: float) -> dict[EndpointId, int]:
+        """Return how many non-existent payloads each peer announced, of those due by ``now``."""
+        liars: dict[EndpointId, int] = {}
+        while now >= self.due:
+            heard_at, message_id, peer = self._promises.popleft()
+            # After a stall of our process the payload may still wait in a socket buffer.
+            is_awake = now - heard_at - self._patience_s < OWN_DELAY_S
+            if is_awake and message_id not in seen and self._brought_at.get(peer, -inf) < heard_at:
+                liars[peer] = liars.get(peer, 0) + 1
+            self._look()
+        return liars
+
+    def _look(self) -> None:
+        if self._promises:
+            self.due = self._promises[0][0] + self._patience_s
+        else:
+            self.due = inf
+            self._brought_at.clear()

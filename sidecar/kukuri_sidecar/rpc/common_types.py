@@ -1,0 +1,153 @@
+"""Types shared by params, results and events: ids, enumerations, bounds, and the bases of all structs.
+
+Structs are the only source of types: they decode requests and encode answers, and ``rpc.schema`` generates
+the OpenRPC document and the TypeScript declarations from them. Names are JSON names, durations and instants
+are integer milliseconds (``*_ms``), and an absent optional value is ``null``.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+API_VERSION = 1
+PAGE_LIMIT = 64
+MAX_PEER_TEXT_CHARS = 4096  # the length of the longest ticket; nothing longer reaches the parser
+MAX_TIMEOUT_MS = 300_000  # of one call
+
+EndpointIdHex = Annotated[
+    str,
+    Meta(
+        pattern="^[0-9a-f]{64}$",
+        min_length=64,
+        max_length=64,
+        description="An endpoint id: the public key of a node, as 64 lower-case hex digits.",
+    ),
+]
+EndpointIdText = Annotated[
+    str,
+    Meta(
+        min_length=52,
+        max_length=64,
+        description="An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called "
+        "`node_id`.",
+    ),
+]
+TopicIdHex = Annotated[
+    str,
+    Meta(
+        pattern="^[0-9a-f]{64}$",
+        min_length=64,
+        max_length=64,
+        description="A topic id: 32 bytes, as 64 lower-case hex digits.",
+    ),
+]
+MessageIdHex = Annotated[
+    str,
+    Meta(
+        pattern="^[0-9a-f]{64}$",
+        min_length=64,
+        max_length=64,
+        description="A message id: 32 bytes, as 64 lower-case hex digits.",
+    ),
+]
+PeerText = Annotated[
+    str,
+    Meta(
+        min_length=1,
+        max_length=MAX_PEER_TEXT_CHARS,
+        description="A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket "
+        "(`endpoint…`).",
+    ),
+]
+Limit = Annotated[int, Meta(ge=1, le=PAGE_LIMIT, description="Maximum number of entries per page.")]
+Cursor = Annotated[
+    str | None,
+    Meta(
+        description="Position in the list. In params: the `cursor` of the previous page, null for the "
+        "first page. In a result: null if there are no more pages."
+    ),
+]
+ConfigOrigin = Literal["bundle", "user", "host", "env"]
+Identity = Literal["loaded", "created", "host", "ephemeral"]
+Online = Literal["offline", "local_only", "online"]
+Nat = Literal["none", "endpoint_independent", "address_dependent", "unknown"]
+AddressSource = Literal["interface", "dht_vote", "relay", "advertised", "port_mapping"]
+Path = Literal["direct", "relay"]
+TopicPath = Literal["direct", "mixed", "relay"]
+Scheme = Literal["announce", "tracker", "provider"]
+Derive = Literal["blake3", "kukuri_hint", "sha512"]
+Mode = Literal["raw", "auto", "signed"]
+TopicState = Literal["joining", "joined", "isolated", "paused", "left"]
+PeerState = Literal["connecting", "connected", "disconnected"]
+PeerStateFilter = Literal["connecting", "connected", "disconnected", "blocked"]
+PeerOrigin = Literal[
+    "bootstrap",
+    "ticket",
+    "rendezvous",
+    "dns",
+    "dht",
+    "pkarr",
+    "local",
+    "gossip",
+    "provider",
+    "inbound",
+]
+Source = Literal["dht", "dns", "local", "pkarr", "provider"]
+Sink = Literal["dht", "local", "pkarr", "provider"]
+Policy = Literal["auto", "none", "relay", "direct", "all"]
+CheckStatus = Literal["ok", "warn", "fail", "skipped"]
+CheckId = Literal[
+    "captive_portal",
+    "udp.egress",
+    "clock.skew",
+    "dns.resolver",
+    "profile",
+    "limits",
+    "peer.version",
+    "bootstrap.each",
+    "dht.enabled",
+    "dht.bootstrap",
+    "pkarr.relays",
+    "relay.each",
+    "topic.same_id",
+    "port.conflict",
+    "messages",
+    "bootstrap.configured",
+    "local.multicast",
+    "dht.own_record",
+    "dns.own_record",
+    "nat.type",
+    "ipv6",
+    "udp.inbound",
+]
+ProviderKind = Literal["resolve", "publish", "rendezvous", "admission"]
+NeighborDownReason = Literal["evicted", "left", "evicted_us", "connection_lost", "local"]
+LogLevel = Literal["debug", "info", "warning", "error"]
+
+
+class Params(Struct, forbid_unknown_fields=True):
+    """Base of all params: passed by name, unknown ones are errors."""
+
+
+class Result(Struct):
+    """Base of all results: every field is always present."""
+
+
+class NoParams(Params):
+    """This method has no params."""
+
+
+class Address(Result):
+    """One address of this node."""
+
+    address: Annotated[str, Meta(description="`host:port`, IPv6 in brackets.")]
+    source: Annotated[
+        AddressSource,
+        Meta(
+            description="How the node knows it. `interface`: address of a network interface. `dht_vote`: "
+            "public address that DHT nodes report. `port_mapping`: opened at the router. `advertised`: "
+            "from `net.advertise`. `relay`: reported by a relay."
+        ),
+    ]

@@ -1,0 +1,70 @@
+"""Compact history of sent events that the host application may request again.
+
+Events are packed into a few large buffers: thousands of small long-lived objects would fragment the heap, and
+the memory used during a burst could not return to the system.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from struct import Struct
+from typing import NamedTuple
+
+PIECE_BYTES = 1 << 16
+_HEAD = Struct("=QQQQ")  # seq, counts, bytes, length of the tail
+
+
+class PastEvent(NamedTuple):
+    """A sent event. ``counts`` is 1, or for a ``lagged`` event the number of events that it replaces."""
+
+    seq: int
+    counts: int
+    tail: bytes
+    bytes: int  # 0 for a `lagged`, which has no size while it is queued either
+
+
+class EventHistory:
+    """A queue of sent events; ``bytes`` is the sum of their sizes."""
+
+    __slots__ = ("_count", "_pieces", "bytes")
+
+    def __init__(self, told: Iterable[PastEvent] = ()) -> None:
+        self._pieces: deque[bytearray] = deque()  # none is empty
+        self._count = 0
+        self.bytes = 0
+        for one in told:
+            self.append(one)
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[PastEvent]:
+        for piece in self._pieces:
+            at = 0
+            while at < len(piece):
+                seq, counts, size, length = _HEAD.unpack_from(piece, at)
+                at += _HEAD.size + length
+                yield PastEvent(seq, counts, bytes(piece[at - length : at]), size)
+
+    def append(self, told: PastEvent) -> None:
+        """Append an event."""
+        seq, counts, tail, size = told
+        if not self._pieces or len(self._pieces[-1]) >= PIECE_BYTES:
+            self._pieces.append(bytearray())
+        piece = self._pieces[-1]
+        piece += _HEAD.pack(seq, counts, size, len(tail))
+        piece += tail
+        self._count += 1
+        self.bytes += size
+
+    def forget(self) -> int:
+        """Drop the oldest event; return its size."""
+        piece = self._pieces[0]
+        _, _, size, length = _HEAD.unpack_from(piece)
+        del piece[: _HEAD.size + length]  # usually moves no data, as a bytearray only advances its start
+        if not piece:
+            self._pieces.popleft()
+        self._count -= 1
+        self.bytes -= size
+        return int(size)

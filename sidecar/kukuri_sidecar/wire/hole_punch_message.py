@@ -1,0 +1,72 @@
+"""Messages in which two sidecars exchange their addresses for hole punching, over their relayed connection.
+
+    e1 53 57   magic
+    01         version
+    number     varint: the attempt, chosen by the side that asks
+    answer     00 in a request, 01 in an answer
+    seen       option: the receiver's address as the sender sees it; absent while the connection is relayed
+    addresses  up to 8, at which the sender may be reachable
+
+A message travels in a QUIC DATAGRAM frame (RFC 9221), which plain iroh nodes ignore. Fields are in postcard.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.postcard import (
+    encode_socket_addr,
+    encode_varint,
+    read_bool,
+    read_option,
+    read_seq,
+    read_socket_addr,
+    read_u16,
+)
+
+MAX_ADDRESSES = 8  # as in peer data
+MAX_BYTES = 256
+_MAGIC = b"\xe1SW\x01"
+_LEAST_ADDRESS_BYTES = 6
+
+
+class HolePunchMessage(NamedTuple):
+    """One message. ``number`` is 0-65535. The addresses are unverified."""
+
+    number: int
+    is_answer: bool
+    seen: SocketAddr | None = None
+    addresses: tuple[SocketAddr, ...] = ()
+
+
+def encode_whereabouts(message: HolePunchMessage) -> bytes:
+    """Return the encoded message, with at most the first eight addresses."""
+    addresses = message.addresses[:MAX_ADDRESSES]
+    return b"".join(
+        (
+            _MAGIC,
+            encode_varint(message.number),
+            bytes([message.is_answer]),
+            b"\0" if message.seen is None else b"\1" + encode_socket_addr(message.seen),
+            encode_varint(len(addresses)),
+            *map(encode_socket_addr, addresses),
+        )
+    )
+
+
+def decode_whereabouts(data: bytes) -> HolePunchMessage:
+    """Parse a message. Raises DecodeError("whereabouts"), also for newer versions."""
+    if not data.startswith(_MAGIC) or len(data) > MAX_BYTES:
+        raise DecodeError("whereabouts", 0, "not a message of this version")
+    try:
+        number, offset = read_u16(data, len(_MAGIC))
+        is_answer, offset = read_bool(data, offset)
+        seen, offset = read_option(data, offset, read_socket_addr)
+        addresses, offset = read_seq(data, offset, read_socket_addr, _LEAST_ADDRESS_BYTES)
+    except DecodeError as error:
+        raise error.named("whereabouts") from None
+    if len(addresses) > MAX_ADDRESSES or offset < len(data):
+        raise DecodeError("whereabouts", offset, "too many addresses, or bytes behind them")
+    return HolePunchMessage(number, is_answer, seen, addresses)

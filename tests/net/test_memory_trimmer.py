@@ -1,0 +1,64 @@
+from __future__ import annotations
+
+import pytest
+
+from kukuri_sidecar.net.memory_trimmer import LOOK_S, MAX_PAUSE_S, SPARE_BYTES, MemoryTrimmer
+
+START = 50 << 20
+
+
+class Process:
+    """A process whose memory use and garbage the test sets."""
+
+    def __init__(self) -> None:
+        self.needed, self.garbage, self.circles = START, 0, 0
+        self.searched: list[float] = []
+        self.now = 0.0
+        self.memory = MemoryTrimmer(lambda: self.needed + self.garbage + self.circles, self._release)
+        self.memory.look(self.now)
+
+    def _release(self, is_thorough: bool) -> None:
+        self.garbage = 0
+        if is_thorough:
+            self.circles = 0
+            self.searched.append(self.now)
+
+    def run(self, seconds: float) -> int:
+        """Let it check every second; return how often it ran the cyclic garbage collector."""
+        before = len(self.searched)
+        for _ in range(int(seconds)):
+            self.now += 1.0
+            self.memory.look(self.now)
+        return len(self.searched) - before
+
+
+@pytest.mark.parametrize(("more", "is_gone"), [(-1, False), (0, False), (1, True)])
+def test_what_a_rush_leaves_behind_is_soon_gone(more: int, *, is_gone: bool) -> None:
+    process = Process()
+    process.garbage = SPARE_BYTES + more
+    assert process.run(LOOK_S) == 0
+    assert (not process.garbage) is is_gone
+
+
+def test_circles_are_looked_for_only_when_trimming_was_in_vain() -> None:
+    process = Process()
+    process.circles = 2 * SPARE_BYTES
+    assert process.run(LOOK_S) == 0
+    assert process.run(LOOK_S) == 1
+    assert not process.circles
+
+
+def test_what_is_in_use_is_searched_for_ever_more_rarely_until_there_is_more() -> None:
+    process = Process()
+    process.needed += 2 * SPARE_BYTES
+    assert process.run(3_600) <= 9
+    assert process.run(MAX_PAUSE_S * 2) in (1, 2, 3)
+    process.circles = 2 * SPARE_BYTES
+    assert process.run(2 * LOOK_S) == 1
+    assert not process.circles
+
+
+def test_where_nobody_knows_the_memory_nothing_is_done() -> None:
+    memory = MemoryTrimmer(lambda: None, lambda: pytest.fail("searched"))
+    for second in range(100):
+        memory.look(float(second))

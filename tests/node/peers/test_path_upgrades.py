@@ -1,0 +1,47 @@
+"""Direct paths to peers that are connected through a relay, on the virtual clock."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from random import Random
+
+import anyio
+import pytest
+
+from kukuri_sidecar.node.peers.path_upgrades import LOOK_S, REPLACE_AFTER_S
+from kukuri_sidecar.node.topics.gossip_link import GossipLink
+from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
+from sim.nodes import World, simulated_world, until
+
+pytestmark = pytest.mark.anyio
+
+RELAY, BEHIND_RELAY = "https://relay.example/", SocketAddr("fd15:70a:510b:1::2", 12345)
+
+
+@pytest.fixture
+async def world(rng: Random) -> AsyncIterator[World]:
+    async with simulated_world(rng) as world:
+        yield world
+
+
+async def test_a_plain_node_that_came_through_a_relay_is_dialled_and_the_relay_left(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A Rust node then writes on the newest connection, but never closes its streams on the old one."""
+    monkeypatch.setattr(GossipLink, "finish", lambda _: None)
+    rust, ours = await world.node(), await world.node()
+    rust.endpoint.relays[RELAY] = BEHIND_RELAY
+    world.net.at[BEHIND_RELAY] = ours.endpoint
+    await ours.join()
+    await rust.join(PeerHint(ours.id, (), (RELAY,)))
+    await until(lambda: ours.neighbors() == rust.neighbors() == 1)
+    assert [one.path for one in ours.endpoint.connections] == ["relay"]
+    await until(lambda: len(ours.endpoint.connections) == 2, REPLACE_AFTER_S + 2 * LOOK_S)
+    for number in range(100):
+        ours.publish(b"ours %d" % number)
+        rust.publish(b"theirs %d" % number)
+        await anyio.sleep(0.1)
+    assert [one.path for one in ours.endpoint.connections] == ["direct"]
+    assert ours.received == [b"theirs %d" % number for number in range(100)]
+    assert rust.received == [b"ours %d" % number for number in range(100)]
+    assert ours.neighbors() == rust.neighbors() == 1

@@ -1,0 +1,101 @@
+"""Choice of the home relay, on the virtual clock."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import anyio
+import anyio.lowlevel
+import pytest
+
+from kukuri_sidecar.node.reachability.home_relay import MEASURE_S, PATIENCE_S, HomeRelay
+
+pytestmark = pytest.mark.anyio
+
+
+class Relays:
+    """Replaces `RelayPaths` for `HomeRelay`; the test sets which relays answer, and how fast."""
+
+    def __init__(self) -> None:
+        self.kept = ()
+        self.latencies: dict[str, float] = {}
+        self.asked: list[str] = []
+
+    def link(self, url: str) -> None:
+        self.asked.append(url)
+
+    def latency_s(self, url: str) -> float | None:
+        return self.latencies.get(url)
+
+
+class Home:
+    def __init__(self) -> None:
+        self.relays = Relays()
+        self.moves: list[str | None] = []
+        self.relay = HomeRelay(self.relays, lambda: self.moves.append(self.relay.url))
+
+    async def answer(self, **latencies: float | None) -> None:
+        """Set the latency of relays; None disconnects them."""
+        for url, latency_s in latencies.items():
+            self.relays.latencies.pop(url, None)
+            if latency_s is not None:
+                self.relays.latencies[url] = latency_s
+        self.relay.tell()
+        await anyio.lowlevel.checkpoint()
+
+
+@pytest.fixture
+async def home() -> AsyncIterator[Home]:
+    home = Home()
+    home.relay.configure(["near", "far", "dead"])
+    async with anyio.create_task_group() as tasks:
+        await tasks.start(home.relay.run)
+        yield home
+        tasks.cancel_scope.cancel()
+
+
+async def test_the_nearest_that_answers_soon_is_chosen(home: Home) -> None:
+    await home.answer(far=0.2)
+    await anyio.sleep(MEASURE_S / 2)
+    assert home.moves == []
+    await home.answer(near=0.01)
+    await anyio.sleep(MEASURE_S)
+    assert (home.moves, home.relays.kept) == (["near"], ("near",))
+
+
+async def test_a_short_absence_changes_nothing_a_long_one_does(home: Home) -> None:
+    await home.answer(near=0.01, far=0.2, dead=1)
+    await anyio.sleep(0.1)
+    await home.answer(near=None)
+    await anyio.sleep(PATIENCE_S - 0.1)
+    await home.answer(near=0.01)
+    await anyio.sleep(PATIENCE_S)
+    assert home.moves == ["near"]
+    await home.answer(near=None)
+    await anyio.sleep(PATIENCE_S + MEASURE_S + 0.1)
+    assert home.moves == ["near", None, "far"]
+
+
+async def test_another_choice_counts_at_once(home: Home) -> None:
+    await home.answer(near=0.01, far=0.2, dead=1)
+    await anyio.sleep(0.1)
+    home.relay.configure(["far"])
+    await anyio.sleep(0.1)
+    assert home.moves == ["near", None, "far"]
+    home.relay.configure([])
+    await anyio.sleep(0.1)
+    assert (home.moves[-1], home.relay.url) == (None, None)
+
+
+async def test_in_another_network_the_home_must_prove_itself_again(home: Home) -> None:
+    await home.answer(near=0.01, far=0.2, dead=1)
+    await anyio.sleep(0.1)
+    home.relays.latencies.clear()
+    home.relay.choose_anew()
+    await anyio.sleep(PATIENCE_S - 0.1)
+    assert home.moves == ["near"]
+    await anyio.sleep(0.2)
+    assert home.moves == ["near", None]
+    await home.answer(far=0.2)
+    await anyio.sleep(MEASURE_S + 0.1)
+    assert home.moves == ["near", None, "far"]

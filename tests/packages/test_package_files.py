@@ -1,0 +1,146 @@
+"""What `make packages` makes of programs that other systems froze: pip itself says where a wheel belongs."""
+
+import json
+import os
+import shutil
+import struct
+import subprocess
+import sys
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from peers.sidecar import ROOT
+
+FRAMEWORK = "_internal/Python.framework"
+LINKS = {  # as PyInstaller leaves them
+    "_internal/Python": "Python.framework/Versions/3.11/Python",
+    f"{FRAMEWORK}/Python": "Versions/Current/Python",
+    f"{FRAMEWORK}/Resources": "Versions/Current/Resources",
+    f"{FRAMEWORK}/Versions/Current": "3.11",
+}
+
+
+def mach_o(processor: int, command: int, *fields: int) -> bytes:
+    """A program with one load command besides a segment, as in mach-o/loader.h."""
+    commands = struct.pack("<2I", 0x19, 8) + struct.pack(
+        f"<{2 + len(fields)}I", command, 8 + 4 * len(fields), *fields
+    )
+    return struct.pack("<8I", 0xFEEDFACF, processor, 0, 2, 2, len(commands), 0, 0) + commands
+
+
+def version(major: int, minor: int) -> int:
+    return major << 16 | minor << 8
+
+
+def elf(processor: int, glibc: str) -> bytes:
+    return b"\x7fELF" + bytes(14) + struct.pack("<H", processor) + f"GLIBC_2.4\0GLIBC_{glibc}\0".encode()
+
+
+INTEL, SILICON = 0x0100_0007, 0x0100_000C
+MACOS = 1  # of the platforms in a build version
+PROGRAMS = {
+    "aarch64-apple-darwin": mach_o(SILICON, 0x32, MACOS, version(11, 0), version(15, 0), 0),
+    "x86_64-apple-darwin": mach_o(INTEL, 0x24, version(10, 13), version(14, 0)),
+    "x86_64-unknown-linux-gnu": elf(62, "2.28"),
+    "aarch64-unknown-linux-gnu": elf(183, "2.28"),
+    "x86_64-pc-windows-msvc": b"MZ" + bytes(58) + struct.pack("<I4sH", 64, b"PE\0\0", 0x8664),
+}
+
+
+def pack(folder: Path, files: dict[str, bytes], *options: str) -> Path:
+    program, out = folder / "program", folder / "packages"
+    for name, data in files.items():
+        (program / name).parent.mkdir(parents=True, exist_ok=True)
+        (program / name).write_bytes(data)
+        (program / name).chmod(0o755)
+    for name, link in LINKS.items() if f"{FRAMEWORK}/Versions/3.11/Python" in files else ():
+        (program / name).symlink_to(link)
+    subprocess.run([sys.executable, ROOT / "build" / "packages.py", out, program, *options], check=True)
+    return out
+
+
+def pip_takes(wheel: Path, platform: str, target: Path) -> bool:
+    command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--only-binary=:all:"]
+    done = subprocess.run([*command, "--platform", platform, "--target", target, wheel], capture_output=True)
+    return done.returncode == 0
+
+
+@pytest.mark.parametrize(
+    ("triple", "npm", "oldest", "older"),
+    [
+        ("aarch64-apple-darwin", "darwin-arm64", "macosx_11_0_arm64", "macosx_10_16_arm64"),
+        ("x86_64-apple-darwin", "darwin-x64", "macosx_10_13_x86_64", "macosx_10_12_x86_64"),
+        ("x86_64-unknown-linux-gnu", "linux-x64", "manylinux_2_28_x86_64", "manylinux_2_27_x86_64"),
+        ("aarch64-unknown-linux-gnu", "linux-arm64", "manylinux_2_28_aarch64", "manylinux_2_27_aarch64"),
+        ("x86_64-pc-windows-msvc", "win32-x64", "win_amd64", "win_arm64"),
+    ],
+)
+def test_a_program_tells_where_it_runs(
+    tmp_path: Path, triple: str, npm: str, oldest: str, older: str
+) -> None:
+    name = "kukuri-sidecar.exe" if "windows" in triple else "kukuri-sidecar"
+    out = pack(tmp_path, {name: PROGRAMS[triple]}, "--archive")
+    assert {path.name for path in out.glob(f"*{npm}*")} == {f"kukuri-sidecar-{npm}-0.1.0.tgz"}
+    archive = f"kukuri-sidecar-0.1.0-{triple}"
+    shutil.unpack_archive(out / (archive + (".zip" if "windows" in triple else ".tar.xz")), tmp_path)
+    assert (tmp_path / archive / name).read_bytes() == PROGRAMS[triple]
+    (wheel,) = out.glob("*.whl")
+    assert pip_takes(wheel, oldest, tmp_path / "installed")
+    assert (tmp_path / "installed" / "kukuri_client" / "sidecar" / name).read_bytes() == PROGRAMS[triple]
+    assert not pip_takes(wheel, older, tmp_path / "older")
+
+
+def test_a_framework_keeps_its_links_where_links_are_kept(tmp_path: Path) -> None:
+    """In the archive. npm and pip have none: there the library stands where the program takes it, once."""
+    library = mach_o(SILICON, 0x32, MACOS, version(11, 3), version(15, 0), 0)
+    files = {
+        "kukuri-sidecar": PROGRAMS["aarch64-apple-darwin"],
+        "_internal/empty": b"",
+        f"{FRAMEWORK}/Versions/3.11/Python": library,
+        f"{FRAMEWORK}/Versions/3.11/Resources/Info.plist": b"<plist/>",
+    }
+    out = pack(tmp_path, files, "--archive")
+
+    (archive,) = out.glob("*.tar.xz")
+    subprocess.run(["tar", "-xf", archive, "--strip-components=1", "-C", tmp_path / "packages"], check=True)
+    assert {name: os.readlink(out / name) for name in LINKS} == LINKS
+    assert {name: (out / name).read_bytes() for name in files} == files
+
+    flat = {"kukuri-sidecar": files["kukuri-sidecar"], "_internal/empty": b"", "_internal/Python": library}
+    (wheel,) = out.glob("*.whl")
+    assert pip_takes(wheel, "macosx_12_0_arm64", tmp_path / "installed")  # 11.3 has no name of its own
+    installed = tmp_path / "installed" / "kukuri_client" / "sidecar"
+    assert {
+        str(path.relative_to(installed)): path.read_bytes() for path in installed.rglob("*") if path.is_file()
+    } == flat
+    with tarfile.open(next(out.glob("kukuri-sidecar-darwin-arm64-*.tgz"))) as package:
+        held = {member.name: package.extractfile(member) for member in package if member.isfile()}
+        program = {name: file.read() for name, file in held.items() if file and "/program/" in name}
+        assert len(held) == len(package.getmembers())
+    assert program == {f"package/program/{name}": data for name, data in flat.items()}
+
+
+def test_programs_of_several_systems_share_their_client(tmp_path: Path) -> None:
+    folders = [tmp_path / triple for triple in PROGRAMS]
+    for folder, program in zip(folders, PROGRAMS.values(), strict=True):
+        folder.mkdir()
+        (folder / f"kukuri-sidecar{'.exe' * program.startswith(b'MZ')}").write_bytes(program)
+    out = tmp_path / "packages"
+    subprocess.run([sys.executable, ROOT / "build" / "packages.py", out, *folders], check=True)
+    with tarfile.open(out / "kukuri-sidecar-0.1.0.tgz") as client:
+        about = client.extractfile("package/package.json")
+        assert about
+        wanted = {
+            f"{name}-{version}.tgz" for name, version in json.load(about)["optionalDependencies"].items()
+        }
+    assert {path.name for path in out.glob("kukuri-sidecar-*-*.tgz")} == wanted
+    assert len(list(out.glob("*.whl"))) == len(PROGRAMS)
+    subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=out, check=True)
+
+
+def test_windows_gets_no_one_file_program(tmp_path: Path) -> None:
+    program = tmp_path / "program" / "kukuri-sidecar.exe"
+    with pytest.raises(subprocess.CalledProcessError, match="exit status 2"):
+        pack(tmp_path, {program.name: PROGRAMS["x86_64-pc-windows-msvc"]}, "--one-file", str(program))

@@ -1,0 +1,33 @@
+"""Characters that the system's encoding lacks, in input and output."""
+
+import io
+import json
+import subprocess
+import sys
+
+import pytest
+
+from kukuri_sidecar.terminal.streams import typed_lines
+from terminal.test_commands import ENV, run
+
+SAY = "from kukuri_sidecar.terminal.streams import prepare; prepare(); print('庭 ─ ✔ \\ud800')"
+
+
+def test_a_command_prints_where_its_characters_do_not_exist() -> None:
+    """This happens in a pipe on Windows, whose encoding is the code page of the language."""
+    sick = run("doctor", PYTHONIOENCODING="ascii")
+    assert (sick.returncode, sick.stderr) == (1, "")
+    assert "The DHT is switched off" in " ".join(sick.stdout.split())
+    assert json.loads(run("doctor", "--json", PYTHONIOENCODING="ascii").stdout)["results"]
+
+
+def test_what_cannot_be_said_is_a_question_mark() -> None:
+    for encoding, said in (("utf-8", "庭 ─ ✔ ?"), ("ascii", "? ? ? ?")):
+        env = {**ENV, "PYTHONIOENCODING": encoding}
+        printed = subprocess.run([sys.executable, "-c", SAY], capture_output=True, check=True, env=env).stdout
+        assert printed.decode().splitlines() == ["庭 ─ ✔ ?" if sys.platform == "win32" else said]
+
+
+def test_lines_in_no_known_encoding_are_read_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO("庭\r\n\n".encode() + b"\xff!"), "ascii"))
+    assert [*typed_lines()] == ["庭", "", "\ufffd!"]
