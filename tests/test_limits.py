@@ -9,7 +9,7 @@ from rpc.process import Host
 
 PACKAGE = Path(__file__).parents[1] / "sidecar" / "kukuri_sidecar"
 
-STATELESS = ("wire.", "rpc.common_types.", "rpc.framing.", "rpc.messages.", "node.config")
+STATELESS = ("wire.", "common_types.", "rpc.framing.", "rpc.messages.", "node.config")
 """Formats: their limits apply to a single value, nothing accumulates."""
 
 OTHER_PROGRAMS = (
@@ -38,9 +38,9 @@ OF_ONE = """
     node.discovery.provider.MAX_RELAYS node.dht.findings.MAX_FINDS_WAITING
     node.peers.hole_puncher.MAX_MIRRORS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
     proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
-    node.topics.gossip_link.MAX_STREAM_BACKLOG_BYTES node.insight.health.MAX_FAILURES
+     node.insight.health.MAX_FAILURES
     node.reachability.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
-    node.providers.registry.MAX_ITEMS node.providers.plugins.MAX_UNHEARD
+    node.providers.registry.MAX_ITEMS node.discovery.plugins.MAX_UNHEARD
     node.rendezvous.candidate_dialer.MAX_PER_HOST node.rendezvous.candidate_dialer.MAX_REMEMBERED
     node.rendezvous.candidate_dialer.MAX_WAITING node.rendezvous.tracker_scheme.MAX_JOIN_PEERS
     node.rendezvous.tracker_scheme.MAX_READ_RECORDS node.rendezvous.tracker_scheme.MAX_SLOT_RECORDS
@@ -67,8 +67,8 @@ OF_ONE = """
 """Limits per message, connection, lookup, search, file or server; `fill` reports the number of those."""
 
 KEPT_FULL = """
-    node.peers.address_book.MAX_STRANGERS node.storage.memory.MAX_MEMBERS_PER_TOPIC
-    node.storage.memory.MAX_PEERS node.storage.memory.MAX_RECORDS node.storage.memory.MAX_TOPICS
+    node.peers.address_book.MAX_STRANGERS node.topics.remembered.MAX_MEMBERS_PER_TOPIC
+    node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS
 """

@@ -3,8 +3,8 @@
 import pytest
 
 import produced
+from kukuri_sidecar.events import EVENTS
 from kukuri_sidecar.rpc import schema
-from kukuri_sidecar.rpc.events import EVENTS
 from lab.net import CAN_RUN
 
 IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network

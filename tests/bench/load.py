@@ -21,7 +21,7 @@ from rows import Row, median, stolen_s
 from scenarios import Variant, hub
 from talk import SidecarPair, answered
 
-from kukuri_sidecar.node.topics.gossip_link import MAX_STREAM_BACKLOG_BYTES
+from kukuri_sidecar.node.config.lower_layers import MAX_STREAM_BACKLOG_BYTES
 
 BINARY = Path(__file__).parents[2] / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
 TURNS = 3

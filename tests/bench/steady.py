@@ -53,13 +53,13 @@ def address(number: int) -> str:
 
 async def crowd(peers: int, topics: int) -> None:
     """Run idle nodes; print their addresses and end with stdin."""
-    from kukuri_sidecar.node.events import NodeEvent
+    from kukuri_sidecar.events import Event
     from kukuri_sidecar.node.node import Node
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.node.topics.topics import JoinRequest
     from kukuri_sidecar.wire.ids import TopicId
 
-    def ignore(_: NodeEvent) -> None: ...
+    def ignore(_: Event) -> None: ...
 
     off = dict.fromkeys(("enable_dht", "enable_dns", "enable_pkarr", "enable_local"), False)
     async with anyio.create_task_group() as tasks:
@@ -72,7 +72,7 @@ async def crowd(peers: int, topics: int) -> None:
                 JoinRequest(TopicId.from_hex(topic_id(number % topics)), None, (), None, None)
             )
             nodes.append(one)
-        print(json.dumps([f"{one.endpoint_id.hex()}@{one.info().bound[0]}" for one in nodes]), flush=True)
+        print(json.dumps([f"{one.endpoint_id.hex()}@{one.endpoint.bound[0]}" for one in nodes]), flush=True)
         await anyio.to_thread.run_sync(sys.stdin.read)
         tasks.cancel_scope.cancel()
 

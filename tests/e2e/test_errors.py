@@ -11,7 +11,8 @@ import anyio
 import pytest
 
 from e2e.hosts import DOCUMENTED, black_hole, close_stdin, nodes, peer_info, refusal, refused
-from kukuri_sidecar.rpc import common_types, schema
+from kukuri_sidecar import common_types
+from kukuri_sidecar.rpc import schema
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket

@@ -11,9 +11,9 @@ from msgspec import Raw
 
 import produced
 from kukuri_sidecar.errors import InvalidParams
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.dispatch import Dispatcher
 from kukuri_sidecar.rpc.framing import Fault
-from kukuri_sidecar.rpc.registry import Call
 
 Json = Any  # any JSON value
 

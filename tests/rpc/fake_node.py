@@ -4,51 +4,41 @@ FAKE_NODE=<kind> makes ``open`` fail with that error kind, ``bind`` makes ``run`
 little later, ``slow`` makes ``shutdown`` exceed every deadline.
 """
 
+from __future__ import annotations
+
 import os
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from types import ModuleType, SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import anyio
 from anyio.abc import TaskStatus
 
-from kukuri_sidecar import errors
-from kukuri_sidecar.node.events import (
+from kukuri_sidecar import __version__, errors
+from kukuri_sidecar.common_types import Address
+from kukuri_sidecar.events import (
     Emit,
-    EndpointFound,
-    NeighborUp,
-    NodeChanged,
-    NodeInfo,
-    Online,
-    PeerState,
-    RecordPublished,
-    TopicChanged,
-    TopicState,
+    NeighborUpEvent,
+    NodeChangedEvent,
+    PeerFoundEvent,
+    PublishedEvent,
+    TopicStateEvent,
 )
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.reputation import Standing
+from kukuri_sidecar.node.states import PeerState, TopicState
 from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.startup import NodeOptions
+    from kukuri_sidecar.node.topics.topics import JoinRequest
+
 OWN_ID = EndpointId(bytes(range(32)))
 PEER_ID = EndpointId(bytes(32))
 ADDRESS = SocketAddr("127.0.0.1", 4433)
-
-
-@dataclass
-class NodeOptions:
-    data_dir: Any = None
-    ephemeral: bool = False
-    secret_key_seed: bytes | None = None
-    config: dict[str, object] = field(default_factory=dict)
-    bundle: bytes | None = None
-
-
-class JoinRequest(SimpleNamespace):
-    """Accepts all fields that rpc passes; mypy checks them with the real class."""
 
 
 class Topics:
@@ -59,8 +49,8 @@ class Topics:
     async def join(self, request: JoinRequest) -> Any:
         created = request.topic_id not in self.joined
         self.joined[request.topic_id] = request
-        self.emit(TopicChanged(request.topic_id, TopicState.JOINED, 1, None, None))
-        self.emit(NeighborUp(request.topic_id, PEER_ID))
+        self.emit(TopicStateEvent(request.topic_id.hex(), "joined", 1, None, None))
+        self.emit(NeighborUpEvent(request.topic_id.hex(), PEER_ID.hex()))
         return SimpleNamespace(
             topic_id=request.topic_id,
             state=TopicState.JOINED,
@@ -72,7 +62,7 @@ class Topics:
     async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:
         if self.joined.pop(topic_id, None) is None:
             raise errors.UnknownTopic("this topic is not joined")
-        self.emit(TopicChanged(topic_id, TopicState.LEFT, 0, None, None))
+        self.emit(TopicStateEvent(topic_id.hex(), "left", 0, None, None))
         return TopicState.LEFT
 
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
@@ -155,13 +145,13 @@ class Discovery:
     ) -> Any:
         if endpoint_id != PEER_ID:
             raise errors.NoAddresses("nobody knows", source_errors={"dht": "no_addresses"})
-        self.emit(EndpointFound(PEER_ID, "dht", (ADDRESS,), (), request_id))
+        self.emit(PeerFoundEvent(PEER_ID.hex(), "dht", [str(ADDRESS)], [], None, request_id))
         return SimpleNamespace(
             addresses={ADDRESS: ["dht"]}, relay_urls={}, latency_s={"dht": 0.64}, source_errors={}
         )
 
     async def publish(self, sinks: Sequence[str] | None) -> list[Any]:
-        self.emit(RecordPublished("dht", True, None, 1_763_793_600_000))
+        self.emit(PublishedEvent("dht", True, None, 1_763_793_600_000))
         return [
             SimpleNamespace(sink=sink, ok=True, stored=20, error=None, next_at_ms=1_763_793_600_000)
             for sink in sinks or ["dht"]
@@ -173,6 +163,7 @@ class Node:
         self.options = options
         self.emit = emit
         self.endpoint_id = OWN_ID
+        self.context = self.local = self
         self.config = SimpleNamespace(
             log=SimpleNamespace(level="info", format="json", modules=[]),
             rendezvous=SimpleNamespace(schemes=["announce"]),
@@ -184,7 +175,7 @@ class Node:
         self.insight = SimpleNamespace(tick=lambda: None)
 
     @classmethod
-    async def open(cls, options: NodeOptions, emit: Emit) -> "Node":
+    async def open(cls, options: NodeOptions, emit: Emit) -> Node:
         kind = os.environ.get("FAKE_NODE")
         for error in vars(errors).values():
             if isinstance(error, type) and issubclass(error, errors.SidecarError) and error.kind == kind:
@@ -200,15 +191,25 @@ class Node:
         if fault == "bind":
             raise errors.InvalidConfig("net.bind_v4: in use", field="net.bind_v4", index=None)
         task_status.started()
-        self.emit(NodeChanged(self.info()))
+        self.emit(self.status())
         if fault == "crash":
             await anyio.sleep(0.05)
             raise RuntimeError("a bug of the node")
         await anyio.sleep_forever()
 
-    def info(self) -> NodeInfo:
-        return NodeInfo(
-            OWN_ID, Online.LOCAL_ONLY, False, (ADDRESS,), ((ADDRESS, "interface"),), None, "unknown", ("a",)
+    def status(self) -> NodeChangedEvent:
+        addresses = [Address(str(ADDRESS), "interface")]
+        return NodeChangedEvent(
+            OWN_ID.hex(),
+            "local_only",
+            False,
+            [str(ADDRESS)],
+            addresses,
+            None,
+            "unknown",
+            ["a"],
+            __version__,
+            1,
         )
 
     def ticket(self, kind: str, include: str) -> tuple[str | None, str | None]:
@@ -223,8 +224,7 @@ class Node:
 
 
 def install() -> None:
-    """Replace the real modules before anything imports them."""
-    for name, content in (("node", Node), ("opening", NodeOptions), ("topics.service", JoinRequest)):
-        module = ModuleType(f"kukuri_sidecar.node.{name}")
-        setattr(module, content.__name__, content)
-        sys.modules[module.__name__] = module
+    """Replace the real module before anything imports it."""
+    module = ModuleType("kukuri_sidecar.node.node")
+    module.Node = Node
+    sys.modules[module.__name__] = module

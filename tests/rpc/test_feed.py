@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kukuri_sidecar import events
 from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscription
-from kukuri_sidecar.rpc import events, feed
+from kukuri_sidecar.rpc import feed
 from kukuri_sidecar.rpc.feed import MAX_EVENTS, MAX_SUBSCRIPTIONS, Feed
 
 TOPICS = ["aa" * 32, "bb" * 32, "cc" * 32]

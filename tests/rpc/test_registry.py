@@ -10,9 +10,10 @@ import msgspec
 import pytest
 from msgspec import Meta, Raw, Struct
 
+from kukuri_sidecar.common_types import NoParams
 from kukuri_sidecar.errors import InvalidParams, UnknownTopic
-from kukuri_sidecar.rpc.common_types import NoParams
-from kukuri_sidecar.rpc.registry import Call, Method, locate, rpc, table
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.registry import Method, locate, rpc, table
 
 CALL = Call(None, 1)  # type: ignore[arg-type]
 

@@ -10,10 +10,10 @@ import jsonschema
 import msgspec
 import pytest
 
-from kukuri_sidecar import errors
-from kukuri_sidecar.node import events as node_events
+from kukuri_sidecar import common_types, errors, events
+from kukuri_sidecar.node import states
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.rpc import common_types, events, logs, schema
+from kukuri_sidecar.rpc import logs, schema
 from kukuri_sidecar.rpc.methods import METHODS, contract
 from rpc.process import REAL, ROOT
 
@@ -140,23 +140,19 @@ def test_every_error_kind_is_listed_once_with_its_code() -> None:
 def test_enums_are_those_of_the_node() -> None:
     """`methods.literal` passes them on without a check."""
     pairs: list[tuple[Json, Json, set[str]]] = [
-        (common_types.Online, node_events.Online, set()),
-        (common_types.TopicState, node_events.TopicState, set()),
-        (common_types.PeerState, node_events.PeerState, set()),
+        (common_types.Online, states.Online, set()),
+        (common_types.TopicState, states.TopicState, set()),
+        (common_types.PeerState, states.PeerState, set()),
         (common_types.Mode, Mode, set()),
     ]
     for literal, enum, planned in pairs:
         assert set(get_args(literal)) == {one.value for one in enum} | planned
 
 
-def test_every_node_event_has_its_event() -> None:
-    """`events.translate` ends its match with assert_never; this test checks the other direction."""
+def test_every_event_is_listed() -> None:
     from kukuri_sidecar.rpc.feed import _STATE_KEYS
 
-    told = {"log", "lagged"}
-    shared = {node_events.CandidateFound, node_events.EndpointFound}  # both become discovery.peer_found
-    assert len(get_args(node_events.NodeEvent)) == len(events.EVENTS) - len(told) + len(shared) - 1
-    assert set(_STATE_KEYS) <= set(events.EVENTS)
+    assert set(_STATE_KEYS) <= set(events.EVENTS) == set(events.Event.__subclasses__())
 
 
 def test_typescript_names_every_method_and_event() -> None:

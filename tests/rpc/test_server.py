@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar import errors
-from kukuri_sidecar.rpc.common_types import API_VERSION
+from kukuri_sidecar.common_types import API_VERSION
 from rpc.process import TOY, Host, line
 
 Json = Any  # any JSON value

@@ -1,6 +1,6 @@
 """Responses are written first and never dropped; events use the remaining space of a write."""
 
-from kukuri_sidecar.rpc.events import LogEvent
+from kukuri_sidecar.events import LogEvent
 from kukuri_sidecar.rpc.feed import Feed
 from kukuri_sidecar.rpc.stdout_queue import CHUNK_BYTES, MAX_ANSWER_BYTES, StdoutQueue
 

@@ -22,9 +22,10 @@ fake_node.install()
 if os.environ.get("TOY_WATCH") == "kqueue":
     xnu_kqueue.install()
 
-from kukuri_sidecar import cli, errors  # noqa: E402
-from kukuri_sidecar.rpc import events, methods  # noqa: E402
-from kukuri_sidecar.rpc.registry import Call, rpc  # noqa: E402
+from kukuri_sidecar import cli, errors, events  # noqa: E402
+from kukuri_sidecar.rpc import methods  # noqa: E402
+from kukuri_sidecar.rpc.call import Call  # noqa: E402
+from kukuri_sidecar.rpc.registry import rpc  # noqa: E402
 
 TICK_S = 0.01
 

@@ -15,7 +15,13 @@ from trio.testing import MockClock
 
 from history import Acked, Delivered, Down, Fact, History, Killed, Published, Up
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.events import NeighborDown, NeighborUp, NodeEvent, TopicMessage, TopicPublished
+from kukuri_sidecar.events import (
+    Event,
+    NeighborDownEvent,
+    NeighborUpEvent,
+    TopicMessageEvent,
+    TopicPublishedEvent,
+)
 from kukuri_sidecar.wire.hashes import message_id
 from sim.nodes import Node, World, simulated_world, until
 
@@ -75,16 +81,16 @@ class Run:
                 history.note(Killed(died_at, node.id.hex()))
         return history
 
-    def _fact(self, at: float, member: str, event: NodeEvent) -> Fact | None:
+    def _fact(self, at: float, member: str, event: Event) -> Fact | None:
         match event:
-            case TopicMessage():
-                return Delivered(at, member, event.payload)
-            case TopicPublished(_, name, "acked", _):
-                return Acked(at, member, self.payloads[name])
-            case NeighborUp(_, peer):
-                return Up(at, member, peer.hex())
-            case NeighborDown(_, peer, _):
-                return Down(at, member, peer.hex())
+            case TopicMessageEvent():
+                return Delivered(at, member, event.payload_b64)
+            case TopicPublishedEvent(_, name, "acked", _):
+                return Acked(at, member, self.payloads[bytes.fromhex(name)])
+            case NeighborUpEvent(_, peer):
+                return Up(at, member, peer)
+            case NeighborDownEvent(_, peer, _):
+                return Down(at, member, peer)
         return None
 
 

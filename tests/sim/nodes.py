@@ -9,17 +9,17 @@ from random import Random
 
 import anyio
 
+from kukuri_sidecar.events import Event, TopicMessageEvent
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.node.events import NodeEvent, TopicMessage, TopicState
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
-from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.service import NodeContext, Signal
+from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.info import TopicInfo
 from kukuri_sidecar.node.topics.topics import JoinRequest, Topics
-from kukuri_sidecar.proto.gossip.config import GossipConfig
 from kukuri_sidecar.proto.gossip.events import Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.gossip_messages import GossipMessage
@@ -31,6 +31,14 @@ from sim.quic_net import SimEndpoint, SimNet
 TOPIC = TopicId(b"t" * 32)
 
 
+class SimTransport:
+    """The node's ``Transport`` on a simulated network."""
+
+    def __init__(self, net, own_id):
+        self.endpoint = net.endpoint(own_id, lambda connection: self.accept(connection))
+        self.connection_moved, self.note_received = Signal(), Signal()
+
+
 @dataclass(eq=False)
 class Node:
     """One simulated node with all layers above the QUIC endpoint."""
@@ -39,42 +47,25 @@ class Node:
     secret: SecretKey
     rng: Random
     config: Config = field(default_factory=Config)
-    events: list[NodeEvent] = field(default_factory=list)
-    log: list[tuple[float, NodeEvent]] = field(default_factory=list)  # the same events with their times
+    events: list[Event] = field(default_factory=list)
+    log: list[tuple[float, Event]] = field(default_factory=list)  # the same events with their times
     clock_skew_ms: int = 0  # offset of the node's wall clock
 
     def __post_init__(self) -> None:
         self.id = self.secret.endpoint_id
-        self.timer_queue = TimerQueue()
-        self.peers = PeerPool(
-            own_id=self.id,
-            alpn="/iroh-gossip/1",
-            config=self.config,
-            book=AddressBook(),
-            timer_queue=self.timer_queue,
-            emit=self._emit,
-            rng=self.rng,
-            wall_ms=self.wall_ms,
-        )
-        self.endpoint: SimEndpoint = self.net.endpoint(self.id, self.peers.accepted)
+        context = NodeContext(self.secret, self.config, self._emit, self.rng, self.wall_ms)
+        self.timer_queue = context.timer_queue
+        transport = SimTransport(self.net, self.id)
+        self.endpoint: SimEndpoint = transport.endpoint
+        self.peers = PeerPool(context, transport, AddressBook(), ProviderRegistry())
         self.topics = Topics(
-            own_id=self.id,
-            core_config=GossipConfig(),
-            config=self.config,
-            peers=self.peers,
-            timer_queue=self.timer_queue,
-            emit=self._emit,
-            rng=self.rng,
-            wall_ms=self.wall_ms,
-            bootstrap=(),
-            envelopes=Envelopes(self.secret, self.rng, self.wall_ms),
-            bandwidth=Bandwidth(self.config.bandwidth, self.endpoint.carried),
+            context,
+            self.peers,
+            lambda: encode_peer_data(None, [self.endpoint.address]),
+            self.endpoint.carried,
         )
-        swarm = self.topics.swarm
-        self.peers.wire(self.endpoint, swarm.user_for, swarm.unreachable, self.topics.topics_of)
-        self.peers.on_opinion = lambda: swarm.apply_reputation(self.peers.reputation)
 
-    def _emit(self, event: NodeEvent) -> None:
+    def _emit(self, event: Event) -> None:
         self.events.append(event)
         self.log.append((anyio.current_time(), event))
 
@@ -111,12 +102,12 @@ class Node:
         self.topics.swarm._flush(now)
 
     @property
-    def messages(self) -> list[TopicMessage]:
-        return [event for event in self.events if isinstance(event, TopicMessage)]
+    def messages(self) -> list[TopicMessageEvent]:
+        return [event for event in self.events if isinstance(event, TopicMessageEvent)]
 
     @property
     def received(self) -> list[bytes]:
-        return [message.payload for message in self.messages]
+        return [message.payload_b64 for message in self.messages]
 
     @property
     def info(self) -> TopicInfo:
@@ -149,7 +140,7 @@ class World:
         node = Node(self.net, secret, Random(self._rng.random()), resolve({"host": config}).config)
         await self._tasks.start(node.timer_queue.run)
         await self._tasks.start(node.peers.run)
-        node.topics.set_own_data(encode_peer_data(None, [node.endpoint.address]))
+        await self._tasks.start(node.topics.run)
         return node
 
 

@@ -18,7 +18,7 @@ from typing import get_args
 
 import pytest
 
-from kukuri_sidecar.rpc import common_types
+from kukuri_sidecar import common_types
 from kukuri_sidecar.terminal.doctor import TITLES
 from peers.sidecar import ROOT, command
 

@@ -8,25 +8,57 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+import anyio
+
+from kukuri_sidecar.errors import HostIdentity
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.pool import PeerPool
-from kukuri_sidecar.node.startup import StartupState
-from kukuri_sidecar.node.storage.memory import held_bans
-from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.node.persistence.memory import held_bans
+from kukuri_sidecar.node.persistence.startup_state import StartupState
+from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.wire.ids import DHT_ID_BYTES, DhtNodeId
 from kukuri_sidecar.wire.keys import SecretKey
 
 
-def begin_anew(
-    ours: StartupState, secret: SecretKey, topics: Topics, peers: PeerPool, dht: Dht
-) -> StartupState:
-    """Return the successor's startup state; call this before the node leaves its topics.
+def require_own_key(node: Node) -> None:
+    """Raise HostIdentity if the host supplied the key, because only the host can change it then."""
+    if node.opened.identity == "host":
+        raise HostIdentity("the host gave the key: start a new process with another one")
 
-    Pass the result to ``hand_over`` after the node has left.
+
+async def find_key(pow_bits: int) -> SecretKey:
+    """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work; may be cancelled."""
+    search = identity.KeySearch(pow_bits)
+    if not pow_bits:
+        return search.run()  # without a thread: the next request must already meet the new node
+    try:
+        return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
+    finally:
+        search.is_over = True
+
+
+async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> Node:
+    """Shut the node down and return its successor with another identity; the caller has to ``run`` it.
+
+    The successor keeps topics, opinions, known addresses, providers and configuration. Raises HostIdentity,
+    and StorageError when the new key cannot be written; nothing has changed then.
     """
+    require_own_key(node)
+    async with node.live_config.lock:
+        await anyio.to_thread.run_sync(identity.replace, node.profile, secret)
+        state = _state_before_shutdown(node, secret)
+        await node.shutdown(deadline_s)
+    successor = Node(_with_known_peers(state, node.peers), node.context.emit)
+    node.profile = None  # the successor closes it
+    successor.providers.adopt(node.providers)
+    return successor
+
+
+def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
+    ours, topics, peers, dht = node.startup, node.topics, node.peers, node.dht
     remembered = topics.remembered(all_of_them=True)
     kept = {topic.topic_id for topic in topics.remembered()}
     return replace(
@@ -44,10 +76,10 @@ def begin_anew(
     )
 
 
-def hand_over(heirs: StartupState, peers: PeerPool) -> StartupState:
+def _with_known_peers(state: StartupState, peers: PeerPool) -> StartupState:
     """Return the startup state with everything learned about other peers up to the shutdown."""
     book, freshness = AddressBook(), Freshness(wall_ms)
-    book.adopt(heirs.book)
-    freshness.restore(heirs.freshness.newest().items())
+    book.adopt(state.book)
+    freshness.restore(state.freshness.newest().items())
     bans = held_bans(peers.reputation, wall_ms)
-    return replace(heirs, book=book, freshness=freshness, opinions=peers.opinions.all(), bans=bans)
+    return replace(state, book=book, freshness=freshness, opinions=peers.opinions.all(), bans=bans)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -12,14 +11,11 @@ from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.memory import DhtMemory
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.peers.address_book import AddressBook
-from kukuri_sidecar.node.peers.opinions import Opinion
+from kukuri_sidecar.node.persistence.memory import Memory
+from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
-from kukuri_sidecar.node.storage.memory import Memory, RememberedBan, RememberedTopic
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.proto.dht.saved import SavedNode
-from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.keys import SecretKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,36 +27,6 @@ class NodeOptions:
     secret_key_seed: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
     bundle: bytes | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Opened:
-    """What was found when the profile was opened."""
-
-    identity: identity.Origin
-    locked: tuple[str, ...]
-    warnings: tuple[str, ...]
-    restored_topics: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StartupState:
-    """Everything that a node knows before it connects to the first peer."""
-
-    secret: SecretKey
-    settings: Settings
-    opened: Opened
-    profile: Profile | None
-    files: Memory | None
-    book: AddressBook
-    freshness: Freshness
-    opinions: Mapping[EndpointId, Opinion]
-    bans: Sequence[RememberedBan]
-    dht: Mapping[bool, SavedNode]  # key: is it IPv6?
-    topics: Sequence[RememberedTopic]
-    transient_topics: frozenset[str] = frozenset()  # ids of topics that a restart does not restore
-    wanted: tuple[EndpointId, ...] = ()  # peers that the host wants connected
-    kept: tuple[EndpointId, ...] = ()  # peers to dial in every later run too
 
 
 def begin(options: NodeOptions, profile: Profile | None) -> StartupState:

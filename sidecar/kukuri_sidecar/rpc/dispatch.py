@@ -30,9 +30,10 @@ from kukuri_sidecar.errors import (
     SidecarError,
 )
 from kukuri_sidecar.left_out import left_out
+from kukuri_sidecar.rpc.call import Call, Id
 from kukuri_sidecar.rpc.framing import Frame
 from kukuri_sidecar.rpc.messages import answer, classify, failure, id_of, parse
-from kukuri_sidecar.rpc.registry import Call, Id, Params
+from kukuri_sidecar.rpc.registry import Params
 
 MAX_BATCH = 50
 MAX_EXECUTING = 32

@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
+from kukuri_sidecar import events
 from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscription
-from kukuri_sidecar.rpc import events
 from kukuri_sidecar.rpc.event_history import EventHistory, PastEvent
 
 MAX_SUBSCRIPTIONS = 8

@@ -18,8 +18,8 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
+from kukuri_sidecar.common_types import LogLevel, Result
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.rpc.common_types import LogLevel, Result
 
 LogFormat = Literal["json", "text"]
 

@@ -10,8 +10,8 @@ import msgspec
 from msgspec import Raw
 
 from kukuri_sidecar.errors import ParseError, SidecarError
+from kukuri_sidecar.rpc.call import Id
 from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Fault, Frame
-from kukuri_sidecar.rpc.registry import Id
 
 MAX_DEPTH = 32
 MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # 64 bits, signed or not

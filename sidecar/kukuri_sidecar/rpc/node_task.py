@@ -17,7 +17,7 @@ from kukuri_sidecar.errors import ShuttingDown
 from kukuri_sidecar.net.memory_trimmer import trim
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.events import Emit
+    from kukuri_sidecar.events import Emit
     from kukuri_sidecar.node.node import Node, ShutdownReport
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.wire.keys import SecretKey
@@ -35,7 +35,6 @@ def load() -> None:
 
     import kukuri_sidecar.node.discovery.local
     import kukuri_sidecar.node.node
-    import kukuri_sidecar.rpc.translation
     import kukuri_sidecar.wire.hashes
     import kukuri_sidecar.wire.ticket  # noqa: F401
     from kukuri_sidecar.rpc.dispatch import load_library
@@ -76,23 +75,25 @@ class NodeTask:
     async def rotate(self, secret: SecretKey, deadline_s: float) -> Node:
         """Replace the node by one with another identity.
 
-        Raises the errors of ``Node.rotate_identity``, after which the old node still runs.
+        Raises the errors of ``rotate_identity``, after which the old node still runs.
         """
+        from kukuri_sidecar.node.identity_rotation import rotate_identity
+
         if self.node is None or self._running is None or self._stopping is not None:
             raise ShuttingDown("the process is on its way out")
-        heir = await self.node.rotate_identity(secret, deadline_s)
+        successor = await rotate_identity(self.node, secret, deadline_s)
         if self._stopping is not None:
             raise ShuttingDown("the process is on its way out")
         self._running.remove_done_callback(self._on_end)
         self._running.cancel()
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
         try:
-            await self._start(heir)
+            await self._start(successor)
         except Exception:  # the old node has ended: there is nothing to restore
             _log.critical("the node with the new identity did not start", exc_info=True)
             self._on_crash()
             raise
-        return heir
+        return successor
 
     async def _start(self, node: Node) -> None:
         is_bound: asyncio.Future[None] = self._loop.create_future()

@@ -9,41 +9,20 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 import msgspec
 from msgspec import Raw, Struct
 
+from kukuri_sidecar.common_types import NoParams
 from kukuri_sidecar.errors import InvalidParams, SidecarError
-from kukuri_sidecar.rpc.common_types import NoParams
+from kukuri_sidecar.rpc.call import Call
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.rpc.server import Server
-
-Id = str | int | float | None
 Params = Mapping[str, object] | list[object]
 
 _NOTHING = NoParams()
 _encoder = msgspec.json.Encoder()
 _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]*)`")
-
-
-class Call(Struct):
-    """A request in progress: its server, its id, and the actions to run once its answer is queued."""
-
-    server: Server
-    request_id: Id
-    _after: tuple[Callable[[], None], ...] = ()
-
-    def after_answer(self, action: Callable[[], None]) -> None:
-        """Run ``action`` as soon as the answer is queued for stdout, before anything else can be queued."""
-        self._after += (action,)
-
-    def answered(self) -> None:
-        """Run the actions; the dispatcher calls this exactly once."""
-        actions, self._after = self._after, ()
-        for action in actions:
-            action()
 
 
 class Method:

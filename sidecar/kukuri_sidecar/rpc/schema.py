@@ -16,10 +16,10 @@ import msgspec
 from msgspec import Meta
 
 from kukuri_sidecar import errors
+from kukuri_sidecar.common_types import API_VERSION, Params, Result
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.events import EVENTS, Event, EventHeader
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.rpc.common_types import API_VERSION, Params, Result
-from kukuri_sidecar.rpc.events import EVENTS, Event, EventHeader
 from kukuri_sidecar.rpc.methods import contract
 from kukuri_sidecar.rpc.registry import Method
 

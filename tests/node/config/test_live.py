@@ -19,12 +19,16 @@ from kukuri_sidecar.node.discovery.discovery import Recipe, Source
 from kukuri_sidecar.node.discovery.publisher import Publishing
 from kukuri_sidecar.node.discovery.sources import wanted_sources
 from kukuri_sidecar.node.node import Node
+from kukuri_sidecar.node.persistence.persistence import Autosave
+from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.reachability.port_rotation import PortRotation
 from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
+from node.services import service
 
 pytestmark = pytest.mark.anyio
 
@@ -51,7 +55,7 @@ class Proof(NamedTuple):
 
 def limits(node: Node) -> QuicLimits:
     """Return the limits that new connections get."""
-    return node._endpoint._core._table.limits
+    return node.endpoint._core._table.limits
 
 
 def caps(node: Node) -> tuple[int, int]:
@@ -95,10 +99,10 @@ def relays(what: str) -> Callable[[Node], object]:
 
 def local(node: Node) -> Source:
     """Return the source of the local network as it would be if enabled."""
-    config = msgspec.structs.replace(node.config, enable_local=True)
+    config = msgspec.structs.replace(node.context.config, enable_local=True)
     return next(
         source
-        for source in wanted_sources(config, node._source_context)
+        for source in wanted_sources(config, node.discovery._shared)
         if source.make.func.__name__ == "LocalNetwork"
     )
 
@@ -113,7 +117,7 @@ PROOFS: dict[str, Proof] = {
     "pkarr.republish_interval_ms": Proof(20_000, told("pkarr", "interval_s"), 20),
     "pkarr.timeout_ms": Proof(200, relays("_timeout_s"), [0.2]),
     "publish.dns_pkarr": Proof("none", told("pkarr", "policy"), "none"),
-    "net.port_hours": Proof(3, lambda node: node._port_rotation._hours, 3),
+    "net.port_hours": Proof(3, lambda node: service(node, PortRotation)._hours, 3),
     "net.proxy_url": Proof(
         "http://127.0.0.1:11",
         lambda node: "http://127.0.0.1:11" in recipe(node, "pkarr").args,
@@ -121,49 +125,49 @@ PROOFS: dict[str, Proof] = {
     ),
     "relay.mode": Proof(
         "only",
-        lambda node: (node.info().bound, node.info().addresses, "dht" in sources(node)),
+        lambda node: (node.endpoint.bound, node.local._addresses_with_sources(), "dht" in sources(node)),
         ((), (), False),
     ),
     "relay.urls": Proof(
-        ["http://127.0.0.1:12/"], lambda node: list(node._home._urls), ["http://127.0.0.1:12/"]
+        ["http://127.0.0.1:12/"], lambda node: list(node.home._urls), ["http://127.0.0.1:12/"]
     ),
-    "relay.token": Proof("secret", lambda node: node.config.relay.token, "secret"),
-    "publish.provider": Proof("none", lambda node: node.config.publish.provider, "none"),
+    "relay.token": Proof("secret", lambda node: node.context.config.relay.token, "secret"),
+    "publish.provider": Proof("none", lambda node: node.context.config.publish.provider, "none"),
     "local.interfaces": Proof(["lo"], lambda node: local(node).make.args[-1], ("lo",)),
     "publish.local": Proof("none", lambda node: (local(node).publishing or NOTHING).policy, "none"),
     "bootstrap_peers": Proof(
         [f"{PEER}@127.0.0.1:9"], lambda node: [peer.endpoint_id.hex() for peer in node.peers.list()], [PEER]
     ),
     "enable_dht": Proof(
-        False, lambda node: (bool(node._dht.status()), "dht" in sources(node)), (False, False)
+        False, lambda node: (bool(node.dht.status()), "dht" in sources(node)), (False, False)
     ),
-    "persist_peers": Proof(False, lambda node: node._keeper and node._keeper.is_on, False),
+    "persist_peers": Proof(False, lambda node: service(node, Autosave).keeper.is_on, False),
     "max_peers": Proof(7, lambda node: (limits(node).max_connections, node.peers._config.max_peers), (7, 7)),
-    "net.bind_v4": Proof("127.0.0.2:0", lambda node: node.info().bound[0].host, "127.0.0.2"),
-    "net.bind_v6": Proof("[::1]:0", lambda node: [one.host for one in node.info().bound][1:], ["::1"]),
-    "net.port_mapping": Proof(False, lambda node: node._mapping.is_on, False),
+    "net.bind_v4": Proof("127.0.0.2:0", lambda node: node.endpoint.bound[0].host, "127.0.0.2"),
+    "net.bind_v6": Proof("[::1]:0", lambda node: [one.host for one in node.endpoint.bound][1:], ["::1"]),
+    "net.port_mapping": Proof(False, lambda node: service(node, PortMapping).is_on, False),
     "net.advertise": Proof(
         ["192.0.2.1:5"],
-        lambda node: node.info().addresses[0],
+        lambda node: node.local._addresses_with_sources()[0],
         (SocketAddr("192.0.2.1", 5), "advertised"),
     ),
     "connect.timeout_ms": Proof(7_000, lambda node: node.peers._config.connect.timeout_ms, 7_000),
     "connect.handshake_timeout_ms": Proof(4_000, lambda node: limits(node).handshake_deadline_s, 4),
     "connect.keepalive_interval_ms": Proof(4_000, lambda node: limits(node).keep_alive_s, 4),
     "connect.dead_after_ms": Proof(14_000, lambda node: limits(node).dead_after_s, 14),
-    "connect.idle_timeout_ms": Proof(20_000, lambda node: node._endpoint._core._server.idle_timeout, 20),
+    "connect.idle_timeout_ms": Proof(20_000, lambda node: node.endpoint._core._server.idle_timeout, 20),
     "connect.backoff_min_ms": Proof(400, lambda node: node.peers._config.connect.backoff_min_ms, 400),
     "connect.backoff_max_ms": Proof(4_000, lambda node: node.peers._config.connect.backoff_max_ms, 4_000),
     "dht.bootstrap_nodes": Proof(
-        ["127.0.0.1:9"], lambda node: [str(host) for host in node._dht._hosts], ["127.0.0.1:9"]
+        ["127.0.0.1:9"], lambda node: [str(host) for host in node.dht._hosts], ["127.0.0.1:9"]
     ),
-    "dht.mode": Proof("client", lambda node: node._dht._config.mode, "client"),
+    "dht.mode": Proof("client", lambda node: node.dht._config.mode, "client"),
     "dht.republish_interval_ms": Proof(60_000, told("dht", "interval_s"), 60),
-    "dht.persist_table": Proof(False, lambda node: node._dht_memory and node._dht_memory.is_on, False),
+    "dht.persist_table": Proof(False, lambda node: service(node, Autosave).dht_memory.is_on, False),
     "publish.dht": Proof("none", told("dht", "policy"), "none"),
     "publish.record_ttl_s": Proof(60, made("dht", "_ttl_s"), 60),
     "rendezvous.schemes": Proof(
-        ["tracker"], lambda node: node._rendezvous._running[TOPIC][0].schemes, ("tracker",)
+        ["tracker"], lambda node: node.rendezvous._running[TOPIC][0].schemes, ("tracker",)
     ),
     "gossip.mode": Proof("raw", lambda node: node.topics._config.gossip.mode, "raw"),
     "gossip.max_message_bytes": Proof(8_192, lambda node: node.topics.swarm._default_max_bytes, 8_192),
@@ -181,12 +185,12 @@ PROOFS: dict[str, Proof] = {
     "limits.bytes_per_s_per_peer": Proof(
         70_000, lambda node: node.topics.swarm._limits.bytes_per_s_per_peer, 70_000
     ),
-    "limits.handshakes_per_s": Proof(7, lambda node: node._endpoint._core._admission._handshakes._rate, 7),
+    "limits.handshakes_per_s": Proof(7, lambda node: node.endpoint._core._admission._handshakes._rate, 7),
     "limits.connections_per_ip": Proof(7, lambda node: limits(node).max_connections_per_ip, 7),
     "admission.pow_bits": Proof(9, lambda node: node.peers.admission._bits, 9),
-    "limits.dht_queries": Proof(7, lambda node: node._dht._config.max_in_flight, 7),
+    "limits.dht_queries": Proof(7, lambda node: node.dht._config.max_in_flight, 7),
     "bandwidth.up_bytes_per_s": Proof(
-        10_000, lambda node: (caps(node)[0], node._dht._config.serve_bytes_per_s), (10_000, 1_000)
+        10_000, lambda node: (caps(node)[0], node.dht._config.serve_bytes_per_s), (10_000, 1_000)
     ),
     "bandwidth.down_bytes_per_s": Proof(10_000, lambda node: caps(node)[1], 10_000),
     "bandwidth.adaptive": Proof(False, lambda node: node.topics.swarm._bandwidth.is_adaptive, False),
@@ -226,33 +230,37 @@ def patch(field: str, value: object) -> dict[str, Any]:
 
 
 async def test_every_field_takes_effect_and_can_be_taken_back(node: Node) -> None:
-    before = node.config
+    before = node.context.config
     for field, proof in PROOFS.items():
         if field not in FIELDS:
             continue  # the field exists only together with its source
         assert proof.look(node) != proof.shows, field
         with anyio.fail_after(DEADLINE_S):
-            assert (await node.configure(patch(field, proof.value))).changed == (field,)
+            assert (await node.live_config.apply(patch(field, proof.value))).changed == (field,)
             assert proof.look(node) == proof.shows, field
-            assert (await node.configure(patch(field, None))).changed == (field,), field
+            assert (await node.live_config.apply(patch(field, None))).changed == (field,), field
         if field != "bootstrap_peers":  # known peers are not forgotten
             assert proof.look(node) != proof.shows, field
-        assert node.config == before
+        assert node.context.config == before
 
 
 async def test_a_refused_address_leaves_everything_as_it_was(node: Node) -> None:
-    before, bound, data = node.config, node.info().bound, (node.settings.effective, node.settings._layers)
+    before, bound, data = (
+        node.context.config,
+        node.endpoint.bound,
+        (node.settings.effective, node.settings._layers),
+    )
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
         wanted = {"net": {"bind_v4": f"127.0.0.1:{taken.getsockname()[1]}"}, "max_peers": 7}
         with pytest.raises(InvalidConfig) as caught:
-            await node.configure(wanted, persist=True)
+            await node.live_config.apply(wanted, persist=True)
     assert caught.value.details == {"field": "net.bind_v4", "index": None}
-    assert (node.config, node.info().bound) == (before, bound)
+    assert (node.context.config, node.endpoint.bound) == (before, bound)
     assert (node.settings.effective, node.settings._layers) == data
     assert limits(node).max_connections == 50
-    assert node._profile is not None
-    assert node._profile.read(CONFIG_FILE) is None
+    assert node.profile is not None
+    assert node.profile.read(CONFIG_FILE) is None
 
 
 async def test_a_disk_that_refuses_leaves_everything_as_it_was(
@@ -262,38 +270,40 @@ async def test_a_disk_that_refuses_leaves_everything_as_it_was(
         raise StorageError("no room", operation="write")
 
     monkeypatch.setattr(Profile, "write", refuse)
-    before, bound = node.config, node.info().bound
+    before, bound = node.context.config, node.endpoint.bound
     with pytest.raises(StorageError):
-        await node.configure({"net": {"bind_v4": "127.0.0.2:0"}, "max_peers": 7}, persist=True)
-    assert (node.config, node.info().bound) == (before, bound)
+        await node.live_config.apply({"net": {"bind_v4": "127.0.0.2:0"}, "max_peers": 7}, persist=True)
+    assert (node.context.config, node.endpoint.bound) == (before, bound)
     assert limits(node).max_connections == 50
 
 
 async def test_changes_at_once_come_one_after_the_other(node: Node) -> None:
     async with anyio.create_task_group() as tasks:
         for number in range(10):
-            tasks.start_soon(node.configure, {"enable_dht": bool(number % 2), "max_peers": 10 + number})
-    assert node.config.max_peers == limits(node).max_connections == 19
-    assert node.config.enable_dht
-    assert node._dht.status()
+            tasks.start_soon(
+                node.live_config.apply, {"enable_dht": bool(number % 2), "max_peers": 10 + number}
+            )
+    assert node.context.config.max_peers == limits(node).max_connections == 19
+    assert node.context.config.enable_dht
+    assert node.dht.status()
 
 
 async def test_while_the_dht_is_off_topics_wait_for_it(node: Node) -> None:
-    await node.configure({"enable_dht": False})
+    await node.live_config.apply({"enable_dht": False})
     later = TopicId(b"l" * 32)
     await node.topics.join(JoinRequest(later, None, (), None, None))
-    assert node._rendezvous._dht is None
+    assert not node.dht.is_on
     assert "dht" not in sources(node)
-    await node.configure({"enable_dht": True})
-    assert set(node._rendezvous._running) == {TOPIC, later}
+    await node.live_config.apply({"enable_dht": True})
+    assert set(node.rendezvous._running) == {TOPIC, later}
     assert "dht" in sources(node)
 
 
 async def test_another_port_is_taken_only_where_any_will_do(node: Node) -> None:
-    (before,) = node.info().bound
-    await node._change_port()
-    (after,) = node.info().bound
+    (before,) = node.endpoint.bound
+    await node.live_config.change_port()
+    (after,) = node.endpoint.bound
     assert (after.host, after.port != before.port) == (before.host, True)
-    await node.configure({"net": {"bind_v4": str(before)}})
-    await node._change_port()
-    assert node.info().bound == (before,)
+    await node.live_config.apply({"net": {"bind_v4": str(before)}})
+    await node.live_config.change_port()
+    assert node.endpoint.bound == (before,)

@@ -10,7 +10,7 @@ import pytest
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.node.events import PeerState
+from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.node.topics.receive_rate_limit import SLACK
 from sim.nodes import Node, World, simulated_world, until
 
@@ -53,7 +53,7 @@ async def test_other_rates_count_for_connections_that_live(world: World) -> None
     await until(lambda: one.neighbors() == 1)
     (link,) = one.topics.swarm._links.written
     limits = {"publish_per_s": 1, "messages_per_s_per_peer": 7, "bytes_per_s_per_peer": 70_000}
-    one.topics.configure(config(limits=limits), ())
+    one.topics.configure(config(limits=limits))
     assert (link.intake._messages._rate, link.intake._bytes._rate) == (SLACK * 7, 70_000)
     for _ in range(2):
         assert one.publish(b"x") == "accepted"
@@ -65,9 +65,9 @@ async def test_new_bootstrap_peers_are_asked_and_old_ones_no_longer_missed(world
     one, other = await world.node(), await world.node()
     gone = (await world.node()).hint
     await other.join()
-    one.topics.configure(config(), (gone,))
+    one.topics.configure(config(bootstrap_peers=[f"{gone.endpoint_id.hex()}@{gone.hosts[0]}"]))
     await one.join()
     assert one.info.missing_bootstrap == (gone.endpoint_id,)
-    one.topics.configure(config(), (other.hint,))
+    one.topics.configure(config(bootstrap_peers=[f"{other.id.hex()}@{other.endpoint.address}"]))
     await until(lambda: one.neighbors() == 1)
     assert one.info.missing_bootstrap == ()

@@ -10,6 +10,7 @@ from typing import Any, get_args
 
 import pytest
 
+from kukuri_sidecar import common_types
 from kukuri_sidecar.figures import Component, Components
 from kukuri_sidecar.node.config.fields import Config, RelayConfig
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
@@ -26,10 +27,9 @@ from kukuri_sidecar.node.diagnostics.findings import (
     Resolver,
     Snapshot,
 )
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.info import TopicInfo
-from kukuri_sidecar.rpc import common_types
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
 

@@ -11,6 +11,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import NoAddresses, Offline
+from kukuri_sidecar.events import Event, PeerFoundEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.discovery.discovery import (
     RESTART_MAX_S,
@@ -20,7 +21,6 @@ from kukuri_sidecar.node.discovery.discovery import (
 from kukuri_sidecar.node.discovery.discovery import Source as Wanted
 from kukuri_sidecar.node.discovery.provider import select
 from kukuri_sidecar.node.discovery.publisher import DEBOUNCE_MAX_S, Publishing
-from kukuri_sidecar.node.events import EndpointFound, NodeEvent
 from node.discovery.fakes import PEER, LivingSink, Source, at
 
 pytestmark = pytest.mark.anyio
@@ -30,7 +30,7 @@ ALL = Publishing("all", 3600)
 
 class World:
     def __init__(self, rng: Random) -> None:
-        self.events: list[NodeEvent] = []
+        self.events: list[Event] = []
         self.port = 1
         self.made: list[str] = []
         self.service = Discovery(
@@ -70,7 +70,7 @@ async def test_it_puts_together_who_named_what(world: World) -> None:
     assert resolved.addresses == {at(2): ["dht", "dns"]}, "a later find replaces the source's earlier one"
     assert resolved.latency_s == {"dht": 0, "dns": 0.5}
     assert resolved.source_errors == {"pkarr": "no_addresses"}
-    assert [(e.source, e.request_id) for e in world.events if isinstance(e, EndpointFound)] == [
+    assert [(e.source, e.request_id) for e in world.events if isinstance(e, PeerFoundEvent)] == [
         ("dht", 7),
         ("dns", 7),
         ("dht", 7),

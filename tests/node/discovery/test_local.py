@@ -16,6 +16,7 @@ import pytest
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import NoAddresses, Offline
+from kukuri_sidecar.events import Event, PeerFoundEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.interfaces import Link
 from kukuri_sidecar.node.config.fields import Config, PublishConfig
@@ -25,7 +26,6 @@ from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.local import PATIENCE_S, LocalNetwork
 from kukuri_sidecar.node.discovery.provider import Discovered, select
 from kukuri_sidecar.node.discovery.sources import SourceContext, wanted_sources
-from kukuri_sidecar.node.events import EndpointFound, NodeEvent
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
@@ -98,7 +98,7 @@ class Laptop:
     ) -> None:
         self.id: EndpointId = SecretKey(bytes([number]) * 32).endpoint_id
         self.address = SocketAddr("10.0.0.1", 4000 + number)
-        self.peers, self.topic, self.events = FakePeers(), FakeTopic(), list[NodeEvent]()
+        self.peers, self.topic, self.events = FakePeers(), FakeTopic(), list[Event]()
         self.nearby = LocalNetworkRendezvous(self.id, self.peers, timer_queue)  # type: ignore[arg-type]  # a stand-in
         self.make = lambda: LocalNetwork(
             self.id,
@@ -114,7 +114,11 @@ class Laptop:
 
     @property
     def found(self) -> list[EndpointId]:
-        return [event.endpoint_id for event in self.events if isinstance(event, EndpointFound)]
+        return [
+            EndpointId.from_hex(event.endpoint_id)
+            for event in self.events
+            if isinstance(event, PeerFoundEvent)
+        ]
 
     def own_addresses(self) -> tuple[SocketAddr, ...]:
         return (self.address,)

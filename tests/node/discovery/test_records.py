@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import Offline
+from kukuri_sidecar.events import Event, PublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import BOOTSTRAP_PATIENCE_S, DhtRecords
@@ -22,7 +23,6 @@ from kukuri_sidecar.node.discovery.publisher import (
     Publisher,
     Publishing,
 )
-from kukuri_sidecar.node.events import NodeEvent, RecordPublished
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_packet, sign_endpoint_data
 from kukuri_sidecar.wire.keys import SecretKey
@@ -53,7 +53,7 @@ class World:
     def __init__(self, rng: Random, policy: Policy = "auto") -> None:
         self.dht = SimDht()
         self.addresses: tuple[SocketAddr, ...] = (HERE,)
-        self.events: list[NodeEvent] = []
+        self.events: list[Event] = []
         self.records = DhtRecords(
             cast("Dht", self.dht), OURS, Freshness(wall_ms), lambda: self.addresses, ttl_s=30, wall_ms=wall_ms
         )
@@ -107,7 +107,7 @@ async def test_the_record_is_never_absent_for_a_day_and_its_bytes_stay_the_same(
     assert 22 <= len(gaps) <= 27
     assert all(0.9 * INTERVAL_S <= gap - LATENCY_S <= 1.1 * INTERVAL_S for gap in gaps)
     assert max(gaps) - min(gaps) > 0.05 * INTERVAL_S, "jitter"
-    told = [event for event in world.events if isinstance(event, RecordPublished)]
+    told = [event for event in world.events if isinstance(event, PublishedEvent)]
     assert len(told) == len(world.dht.puts)
     assert all(event.ok for event in told)
 
@@ -171,13 +171,13 @@ async def test_failures_are_repeated_ever_more_slowly_and_then_forgotten(rng: Ra
         gaps = [b - a for a, b in zip(world.dht.attempts, world.dht.attempts[1:], strict=False)]
         assert gaps[0] < 5
         assert RETRY_MAX_S / 2 < gaps[-1] < RETRY_MAX_S + 5
-        told = [event for event in world.events if isinstance(event, RecordPublished)]
+        told = [event for event in world.events if isinstance(event, PublishedEvent)]
         assert {(event.ok, event.error) for event in told} == {(False, "offline")}
         world.dht.is_up = True
         await anyio.sleep(RETRY_MAX_S)
         assert world.kept is not None
         last = world.events[-1]
-        assert isinstance(last, RecordPublished)
+        assert isinstance(last, PublishedEvent)
         assert last.next_at_ms is not None
         assert last.next_at_ms - wall_ms() > 0.8 * INTERVAL_S * 1000 - RETRY_MAX_S * 1000
         tasks.cancel_scope.cancel()

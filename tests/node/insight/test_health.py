@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar.figures import Components, DhtFigures, State, TopicHealth
-from kukuri_sidecar.node.events import Online, Udp
 from kukuri_sidecar.node.insight.health import (
     DHT_ANSWER_S,
     GRACE_S,
@@ -24,9 +23,8 @@ from kukuri_sidecar.node.insight.health import (
     Changes,
     Facts,
     HealthWatch,
-    LocalFacts,
-    RelayFacts,
 )
+from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
 from kukuri_sidecar.proto.tally import Tally
 
 NOTHING = Facts(online=Online.LOCAL_ONLY, topics=TopicHealth(0, 0, 0, 0), connected=0, max_peers=50)

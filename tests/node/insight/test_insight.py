@@ -18,13 +18,13 @@ import pytest
 
 from calls import calls_of
 from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.events import Event, HealthChangedEvent, SourceChangedEvent
 from kukuri_sidecar.figures import Figures
-from kukuri_sidecar.node import node as composition
-from kukuri_sidecar.node.events import HealthChanged, NodeEvent, SourceChanged, TopicState
 from kukuri_sidecar.node.insight import health
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.startup import NodeOptions
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.gossip.config import GossipConfig, ProbeConfig
@@ -71,13 +71,13 @@ def anyio_backend() -> str:
 class Running:
     """A real node in this process."""
 
-    def __init__(self, node: Node, events: list[NodeEvent]) -> None:
+    def __init__(self, node: Node, events: list[Event]) -> None:
         self.node, self.events = node, events
         self.id = node.endpoint_id
 
     @property
     def hint(self) -> PeerHint:
-        return PeerHint(self.id, (HostPort(*self.node._endpoint.bound[0]),))
+        return PeerHint(self.id, (HostPort(*self.node.endpoint.bound[0]),))
 
     async def join(self, *bootstrap: PeerHint, mode: Mode | None = None) -> None:
         await self.node.topics.join(JoinRequest(TOPIC, None, bootstrap, mode, None))
@@ -99,7 +99,7 @@ class Running:
 
 @asynccontextmanager
 async def running(**config: object) -> AsyncIterator[Running]:
-    events: list[NodeEvent] = []
+    events: list[Event] = []
     node = await Node.open(NodeOptions(ephemeral=True, config=ALONE | config), events.append)
     async with anyio.create_task_group() as tasks:
         await tasks.start(node.run)
@@ -231,7 +231,7 @@ async def test_two_parts_of_a_topic_find_each_other(
 ) -> None:
     """Two pairs that do not know each other, until one node is told about the other pair."""
     hasty = GossipConfig(probe=ProbeConfig(interval_s=0.2, min_age_s=0.1, quiet_neighbors=0))
-    monkeypatch.setattr(composition, "gossip_config", lambda _: hasty)
+    monkeypatch.setattr("kukuri_sidecar.node.topics.topics.gossip_config", lambda _: hasty)
     async with running() as a, running() as b, running() as c, running() as d:
         for one, other in ((a, b), (c, d)):
             await one.join()
@@ -414,11 +414,11 @@ async def test_what_changes_is_told_and_health_says_the_same(monkeypatch: pytest
         assert report.overall == "degraded"
         assert (report.components.dns.state, report.components.dns.last_error) == ("failed", "dns_failure")
         assert (report.peers.connected, report.topics.joined) == (1, 1)
-        changes = [event for event in we.events if isinstance(event, HealthChanged)]
+        changes = [event for event in we.events if isinstance(event, HealthChangedEvent)]
         told = {name: state for event in changes for name, state in event.changed.items()}
         states = {name: getattr(report.components, name).state for name in told}
         assert (told, changes[-1].overall) == (states, "degraded")
-        assert [event.state for event in we.events if isinstance(event, SourceChanged)] == ["failed"]
+        assert [event.state for event in we.events if isinstance(event, SourceChangedEvent)] == ["failed"]
         count = len(we.events)
         assert we.node.insight.health() == report
         assert len(we.events) == count

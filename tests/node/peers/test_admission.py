@@ -10,7 +10,7 @@ import anyio.lowlevel
 import pytest
 
 from kukuri_sidecar.errors import Refused
-from kukuri_sidecar.node.events import ProviderAsked
+from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.peers.admission import ANSWER_S, MAX_KEPT, Visitor
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.wire.hashes import proof_bits
@@ -29,12 +29,12 @@ async def world(rng: Random) -> AsyncIterator[World]:
 class Host:
     """Answers admission questions after a delay; None: never."""
 
-    def __init__(self, desk: ProviderRegistry, says: str | None, after_s: float | None = 0.1) -> None:
-        self.asked: list[ProviderAsked] = []
-        self._desk, self._says, self._after_s = desk, says, after_s
-        desk.register("door", ["admission"], self._ask)
+    def __init__(self, registry: ProviderRegistry, says: str | None, after_s: float | None = 0.1) -> None:
+        self.asked: list[ProviderRequestEvent] = []
+        self._registry, self._says, self._after_s = registry, says, after_s
+        registry.register("door", ["admission"], self._ask)
 
-    def _ask(self, asked: ProviderAsked) -> bool:
+    def _ask(self, asked: ProviderRequestEvent) -> bool:
         self.asked.append(asked)
         return True
 
@@ -43,15 +43,15 @@ class Host:
             await until(lambda: bool(self.asked))
             await anyio.sleep(self._after_s)
             failure = None if self._says is None else Refused(self._says, reason=self._says)
-            self._desk.respond(self.asked.pop(0).request_id, [], failure=failure)
+            self._registry.respond(self.asked.pop(0).request_id, [], failure=failure)
 
 
 @pytest.mark.parametrize("says", [None, "not a member"])
 async def test_the_host_has_the_last_word_on_strangers(world: World, says: str | None) -> None:
     """While it waits for the decision a peer is in no topic, but its messages are kept."""
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = ProviderRegistry()
-    host = Host(desk, says)
+    a.peers.admission.registry = registry = ProviderRegistry()
+    host = Host(registry, says)
     await a.join()
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(host.run)
@@ -59,7 +59,7 @@ async def test_the_host_has_the_last_word_on_strangers(world: World, says: str |
         await until(lambda: bool(host.asked))
         assert a.neighbors() == 0
         (asked,) = host.asked
-        assert (asked.kind, asked.endpoint_id, asked.timeout_s) == ("admission", b.id, ANSWER_S)
+        assert (asked.kind, asked.endpoint_id, asked.timeout_ms / 1000) == ("admission", b.id.hex(), ANSWER_S)
         assert asked.ticket
         assert decode_ticket(asked.ticket).direct == (b.endpoint.address,)
         await anyio.sleep(1)
@@ -69,8 +69,8 @@ async def test_the_host_has_the_last_word_on_strangers(world: World, says: str |
 
 async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = ProviderRegistry()
-    Host(desk, None, after_s=None)
+    a.peers.admission.registry = registry = ProviderRegistry()
+    Host(registry, None, after_s=None)
     await a.join()
     await b.join(a.hint)
     assert ANSWER_S <= await until(lambda: a.neighbors() == 1, 5) < ANSWER_S + 1
@@ -78,8 +78,8 @@ async def test_a_host_that_says_nothing_lets_everybody_in(world: World) -> None:
 
 async def test_whom_the_host_has_asked_for_needs_no_permission(world: World) -> None:
     a, b = await world.node(), await world.node()
-    a.peers.admission.desk = desk = ProviderRegistry()
-    host = Host(desk, "nobody")
+    a.peers.admission.registry = registry = ProviderRegistry()
+    host = Host(registry, "nobody")
     await a.peers.connect(b.hint, 5)
     await a.peers.disconnect(b.id, forget=False)
     a.peers.want(b.id, for_host=True)

@@ -10,11 +10,11 @@ VICTIM = "203.0.113.7"
 
 
 def test_ten_a_minute() -> None:
-    knocks = DialRateLimit()
-    assert [knocks.may(VICTIM, 0.0) for _ in range(HANDSHAKES_PER_MINUTE + 1)] == [True] * 10 + [False]
-    assert knocks.may("203.0.113.8", 0.0), "others have their own"
-    assert not knocks.may(VICTIM, 5.9)
-    assert knocks.may(VICTIM, 6.0)
+    rate_limit = DialRateLimit()
+    assert [rate_limit.may(VICTIM, 0.0) for _ in range(HANDSHAKES_PER_MINUTE + 1)] == [True] * 10 + [False]
+    assert rate_limit.may("203.0.113.8", 0.0), "others have their own"
+    assert not rate_limit.may(VICTIM, 5.9)
+    assert rate_limit.may(VICTIM, 6.0)
 
 
 def test_loopback_has_no_budget() -> None:
@@ -23,9 +23,9 @@ def test_loopback_has_no_budget() -> None:
 
 @pytest.mark.parametrize(("others", "is_forgotten"), [(MAX_KNOCKED - 1, False), (MAX_KNOCKED, True)])
 def test_the_memory_is_bounded(others: int, is_forgotten: bool) -> None:
-    knocks = DialRateLimit()
+    rate_limit = DialRateLimit()
     for _ in range(HANDSHAKES_PER_MINUTE):
-        knocks.may(VICTIM, 0.0)
+        rate_limit.may(VICTIM, 0.0)
     for number in range(others):
-        knocks.may(f"198.18.{number >> 8}.{number & 255}", 0.0)
-    assert knocks.may(VICTIM, 0.0) is is_forgotten
+        rate_limit.may(f"198.18.{number >> 8}.{number & 255}", 0.0)
+    assert rate_limit.may(VICTIM, 0.0) is is_forgotten

@@ -109,8 +109,7 @@ def dead(network: int, count: int = 8) -> list[SocketAddr]:
 
 
 def seek(node: Node, *sources: DiscoveryProvider) -> None:
-    swarm = node.topics.swarm
-    node.peers.wire(node.endpoint, swarm.user_for, swarm.unreachable, node.topics.topics_of, Raced(sources))
+    node.peers.dial_with(Raced(sources))
 
 
 async def time_to_connect(a: Node, hint: PeerHint) -> float:
@@ -226,19 +225,14 @@ async def test_strangers_cannot_aim_us_at_an_address(world: World) -> None:
 
 async def test_gossip_about_private_networks_that_are_not_ours_is_dropped(world: World) -> None:
     a = await world.node()
-    swarm = a.topics.swarm
-    a.peers.wire(
-        a.endpoint,
-        swarm.user_for,
-        swarm.unreachable,
-        a.topics.topics_of,
+    a.peers.dial_with(
         None,
         lambda: [SocketAddr("10.1.0.5", 1)],
     )
     somebody = EndpointId(bytes([9]) * 32)
     hosts = [HostPort(host, 22) for host in ("127.0.0.1", "192.168.0.1", "10.1.7.7", "45.1.2.3")]
     a.peers.learn(PeerHint(somebody, tuple(hosts)), "gossip")
-    assert [host.host for host in a.peers._book.hosts(somebody)] == ["10.1.7.7", "45.1.2.3"]
+    assert [host.host for host in a.peers.book.hosts(somebody)] == ["10.1.7.7", "45.1.2.3"]
 
 
 async def test_whoever_is_away_is_dialled_twice_a_minute_at_most_and_found_when_back(world: World) -> None:

@@ -10,10 +10,10 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import PeerBlocked, Refused
-from kukuri_sidecar.node.events import TopicMessage
+from kukuri_sidecar.events import TopicMessageEvent
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.reputation import Reputation
-from kukuri_sidecar.node.storage.memory import held_bans, resume_bans
+from kukuri_sidecar.node.persistence.memory import held_bans, resume_bans
 from kukuri_sidecar.node.topics.gossip_link import MAX_EARLY_FRAMES, GossipLink
 from kukuri_sidecar.node.topics.receive_rate_limit import PORTION, SLACK
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, Fault
@@ -92,10 +92,10 @@ async def test_a_flood_does_not_slow_down_what_others_say(world: World) -> None:
                 await anyio.sleep(0.04)
         await anyio.sleep(5)
         took = [
-            at - said[event.payload]
+            at - said[event.payload_b64]
             for node in honest
             for at, event in node.log
-            if isinstance(event, TopicMessage) and event.payload in said
+            if isinstance(event, TopicMessageEvent) and event.payload_b64 in said
         ]
         assert len(took) == len(said) * (len(honest) - 1)
         return sorted(took)[len(took) * 99 // 100]

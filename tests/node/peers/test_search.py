@@ -63,8 +63,7 @@ def finder() -> Finder:
 
 async def seeker(world: World, finder: Finder, **config: object) -> Node:
     node = await world.node(**config)
-    swarm = node.topics.swarm
-    node.peers.wire(node.endpoint, swarm.user_for, swarm.unreachable, node.topics.topics_of, finder)
+    node.peers.dial_with(finder)
     return node
 
 

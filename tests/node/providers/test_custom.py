@@ -8,10 +8,10 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import Offline, Refused
+from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Discovered
 from kukuri_sidecar.node.discovery.provider_source import ProviderSource
 from kukuri_sidecar.node.discovery.race import Race
-from kukuri_sidecar.node.events import ProviderAsked
 from kukuri_sidecar.node.providers.registry import PATIENCE_S, ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -31,15 +31,17 @@ def hint(*ports: int, relays: tuple[str, ...] = ()) -> PeerHint:
 class Directory:
     """Answers after ``pause_s``; None: never."""
 
-    def __init__(self, desk: ProviderRegistry, name: str, pause_s: float | None, *items: PeerHint) -> None:
-        self.asked: list[ProviderAsked] = []
-        self._desk = desk
+    def __init__(
+        self, registry: ProviderRegistry, name: str, pause_s: float | None, *items: PeerHint
+    ) -> None:
+        self.asked: list[ProviderRequestEvent] = []
+        self._registry = registry
         self._pause_s = pause_s
         self._items = items
         self.failure: Refused | None = None
-        desk.register(name, ["resolve", "publish"], self._ask)
+        registry.register(name, ["resolve", "publish"], self._ask)
 
-    def _ask(self, asked: ProviderAsked) -> bool:
+    def _ask(self, asked: ProviderRequestEvent) -> bool:
         self.asked.append(asked)
         return True
 
@@ -47,14 +49,14 @@ class Directory:
         if self._pause_s is not None:
             await anyio.sleep(self._pause_s)
             items = self._items if self.asked[0].kind == "resolve" else ()
-            self._desk.respond(self.asked[0].request_id, items, failure=self.failure)
+            self._registry.respond(self.asked[0].request_id, items, failure=self.failure)
 
 
 async def finds(
-    desk: ProviderRegistry, *directories: Directory
+    registry: ProviderRegistry, *directories: Directory
 ) -> tuple[list[tuple[float, Discovered]], Race]:
     got: list[tuple[float, Discovered]] = []
-    race = Race(PEER, [ProviderSource(desk, US)])
+    race = Race(PEER, [ProviderSource(registry, US)])
     start = anyio.current_time()
     async with anyio.create_task_group() as tasks:
         for directory in directories:
@@ -64,10 +66,10 @@ async def finds(
 
 
 async def test_what_one_knows_is_there_at_once_and_the_others_add_to_it() -> None:
-    desk = ProviderRegistry()
-    quick, slow = Directory(desk, "quick", 1, hint(1)), Directory(desk, "slow", 2, hint(2, 1))
-    hangs = Directory(desk, "hangs", None)
-    got, race = await finds(desk, quick, slow, hangs)
+    registry = ProviderRegistry()
+    quick, slow = Directory(registry, "quick", 1, hint(1)), Directory(registry, "slow", 2, hint(2, 1))
+    hangs = Directory(registry, "hangs", None)
+    got, race = await finds(registry, quick, slow, hangs)
     assert [(at, [address.port for address in one.addresses]) for at, one in got] == [(1, [1]), (2, [1, 2])]
     assert {one.provenance for _, one in got} == {"provider"}
     assert race.latency_s == {"provider": 1}
@@ -75,9 +77,9 @@ async def test_what_one_knows_is_there_at_once_and_the_others_add_to_it() -> Non
 
 
 async def test_nobody_fills_the_room_of_the_others() -> None:
-    desk = ProviderRegistry()
-    greedy = Directory(desk, "greedy", 1, *(hint(port) for port in range(10, 60)))
-    got, _ = await finds(desk, greedy, Directory(desk, "modest", 2, hint(1, 2)))
+    registry = ProviderRegistry()
+    greedy = Directory(registry, "greedy", 1, *(hint(port) for port in range(10, 60)))
+    got, _ = await finds(registry, greedy, Directory(registry, "modest", 2, hint(1, 2)))
     ports = [address.port for address in got[-1][1].addresses]
     assert ports == [10, 1, 11, 2, 12, 13, 14, 15]
     assert len(ports) == MAX_ADDRESSES
@@ -85,40 +87,40 @@ async def test_nobody_fills_the_room_of_the_others() -> None:
 
 @pytest.mark.parametrize(("pause_s", "kind"), [(None, "dial_timeout"), (1, "no_addresses")])
 async def test_the_error_of_the_source(pause_s: float | None, kind: str) -> None:
-    desk = ProviderRegistry()
+    registry = ProviderRegistry()
     start = anyio.current_time()
-    got, race = await finds(desk, Directory(desk, "a", pause_s))
+    got, race = await finds(registry, Directory(registry, "a", pause_s))
     assert (got, race.errors) == ([], {"provider": kind})
     assert anyio.current_time() - start == (PATIENCE_S if pause_s is None else pause_s)
 
 
 async def test_our_ticket_is_kept_by_whoever_can() -> None:
-    desk = ProviderRegistry()
-    keeps, fails = Directory(desk, "keeps", 1), Directory(desk, "fails", 0)
+    registry = ProviderRegistry()
+    keeps, fails = Directory(registry, "keeps", 1), Directory(registry, "fails", 0)
     fails.failure = Refused("the disk is full")
     async with anyio.create_task_group() as tasks:
         for directory in (keeps, fails):
             tasks.start_soon(directory.serve)
-        assert await ProviderSource(desk, US).publish(EndpointData((HERE,))) == 1
-    assert keeps.asked[0].endpoint_id == US
+        assert await ProviderSource(registry, US).publish(EndpointData((HERE,))) == 1
+    assert keeps.asked[0].endpoint_id == US.hex()
     assert decode_ticket(keeps.asked[0].ticket or "") == (US, (HERE,), ())
 
 
 async def test_kept_by_nobody_is_no_success() -> None:
-    desk = ProviderRegistry()
+    registry = ProviderRegistry()
     with pytest.raises(Offline):
-        await ProviderSource(desk, US).publish(EndpointData((HERE,)))
-    fails = Directory(desk, "fails", 0)
+        await ProviderSource(registry, US).publish(EndpointData((HERE,)))
+    fails = Directory(registry, "fails", 0)
     fails.failure = Refused("the disk is full")
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(fails.serve)
         with pytest.raises(Refused, match="full"):
-            await ProviderSource(desk, US).publish(EndpointData((HERE,)))
+            await ProviderSource(registry, US).publish(EndpointData((HERE,)))
 
 
 async def test_the_end_of_the_race_ends_the_question() -> None:
-    desk = ProviderRegistry()
-    hangs = Directory(desk, "hangs", None)
+    registry = ProviderRegistry()
+    hangs = Directory(registry, "hangs", None)
     with suppress(TimeoutError), anyio.fail_after(1):
-        await finds(desk, hangs)
-    assert not desk.respond(hangs.asked[0].request_id, [hint(1)])
+        await finds(registry, hangs)
+    assert not registry.respond(hangs.asked[0].request_id, [hint(1)])

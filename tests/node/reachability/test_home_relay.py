@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 
 import anyio
 import anyio.lowlevel
 import pytest
 
+from kukuri_sidecar.node.config.fields import Config, RelayConfig
 from kukuri_sidecar.node.reachability.home_relay import MEASURE_S, PATIENCE_S, HomeRelay
+from kukuri_sidecar.node.service import Signal
 
 pytestmark = pytest.mark.anyio
 
@@ -28,11 +31,16 @@ class Relays:
         return self.latencies.get(url)
 
 
+def among(urls):
+    return Config(relay=RelayConfig(urls=urls))
+
+
 class Home:
     def __init__(self) -> None:
         self.relays = Relays()
         self.moves: list[str | None] = []
-        self.relay = HomeRelay(self.relays, lambda: self.moves.append(self.relay.url))
+        context = SimpleNamespace(config=among([]), check_addresses=lambda: self.moves.append(self.relay.url))
+        self.relay = HomeRelay(context, SimpleNamespace(relays=self.relays, relay_changed=Signal()))
 
     async def answer(self, **latencies: float | None) -> None:
         """Set the latency of relays; None disconnects them."""
@@ -47,7 +55,7 @@ class Home:
 @pytest.fixture
 async def home() -> AsyncIterator[Home]:
     home = Home()
-    home.relay.configure(["near", "far", "dead"])
+    home.relay.configure(among(["near", "far", "dead"]))
     async with anyio.create_task_group() as tasks:
         await tasks.start(home.relay.run)
         yield home
@@ -79,10 +87,10 @@ async def test_a_short_absence_changes_nothing_a_long_one_does(home: Home) -> No
 async def test_another_choice_counts_at_once(home: Home) -> None:
     await home.answer(near=0.01, far=0.2, dead=1)
     await anyio.sleep(0.1)
-    home.relay.configure(["far"])
+    home.relay.configure(among(["far"]))
     await anyio.sleep(0.1)
     assert home.moves == ["near", None, "far"]
-    home.relay.configure([])
+    home.relay.configure(among([]))
     await anyio.sleep(0.1)
     assert (home.moves[-1], home.relay.url) == (None, None)
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.node.events import Online
 from kukuri_sidecar.node.reachability.own_addresses import MAX_OWN_ADDRESSES, nat, online, own_addresses
+from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import SocketAddr
 
 ANY_V4, ANY_V6 = SocketAddr("0.0.0.0", 41641), SocketAddr("::", 41642)

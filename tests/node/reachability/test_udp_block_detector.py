@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from kukuri_sidecar.node.events import Udp
 from kukuri_sidecar.node.reachability.udp_block_detector import (
     LOOK_S,
     MIN_DENIED,
@@ -17,6 +16,7 @@ from kukuri_sidecar.node.reachability.udp_block_detector import (
     UdpBlockDetector,
     Wish,
 )
+from kukuri_sidecar.node.states import Udp
 
 NOTICED_S = 5.0  # blocked UDP must be reported within this time
 

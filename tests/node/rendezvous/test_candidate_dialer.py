@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import anyio
 import pytest
 
-from kukuri_sidecar.node.events import CandidateFound, NodeEvent
+from kukuri_sidecar.events import Event, PeerFoundEvent
 from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     ASK_AGAIN_S,
     MAX_PER_HOST,
@@ -16,7 +16,7 @@ from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     MAX_WAITING,
     PARALLEL_DIALS,
     Candidate,
-    Meet,
+    CandidateDialer,
 )
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -39,14 +39,14 @@ def ports(host: str, count: int) -> list[SocketAddr]:
 
 
 class Search:
-    """The `Meet` of one topic, with candidates from the test."""
+    """The `CandidateDialer` of one topic, with candidates from the test."""
 
     def __init__(self, peers: FakePeers) -> None:
         self.peers, self.topic = peers, FakeTopic()
-        self.events: list[NodeEvent] = []
+        self.events: list[Event] = []
         self.taken = 0
         self._send, self._receive = anyio.create_memory_object_stream[Candidate](10_000)
-        self.meet = Meet(
+        self.meet = CandidateDialer(
             TOPIC,
             peers,  # type: ignore[arg-type]  # a stand-in with the two methods that are used
             self.topic,
@@ -81,7 +81,7 @@ async def test_whoever_answers_is_handed_to_the_topic() -> None:
         found.offer([PLACE])
         await anyio.sleep(1)
         assert found.topic.members == [PEER]
-        assert found.events == [CandidateFound(TOPIC, PLACE)]
+        assert found.events == [PeerFoundEvent(None, "rendezvous", [str(PLACE)], [], TOPIC.hex(), None)]
 
 
 async def test_the_dead_are_asked_again_after_a_while_only() -> None:
@@ -203,7 +203,7 @@ async def test_an_id_goes_to_the_topic_once_in_five_minutes() -> None:
         assert one.topic.members == [PEER]
         await one.meet.run(every_second(PEER, seconds=1))
         assert one.topic.members == [PEER, PEER]
-        assert one.events == [CandidateFound(TOPIC, endpoint_id=PEER)] * 2
+        assert one.events == [PeerFoundEvent(PEER.hex(), "rendezvous", [], [], TOPIC.hex(), None)] * 2
         assert one.peers.dialled == []
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import anyio
 import pytest
 
-from kukuri_sidecar.node.events import ProviderAsked
+from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.provider_scheme import (
@@ -34,24 +34,24 @@ US, PEER = EndpointId(b"u" * 32), EndpointId(b"p" * 32)
 class Server:
     """Returns all peers it knows at once, including us."""
 
-    def __init__(self, desk: ProviderRegistry) -> None:
-        self.asked: list[tuple[float, ProviderAsked]] = []
-        self._desk = desk
+    def __init__(self, registry: ProviderRegistry) -> None:
+        self.asked: list[tuple[float, ProviderRequestEvent]] = []
+        self._registry = registry
 
-    def ask(self, asked: ProviderAsked) -> bool:
+    def ask(self, asked: ProviderRequestEvent) -> bool:
         self.asked.append((anyio.current_time(), asked))
         members = [PeerHint(one, (HostPort("198.51.100.4", 1),)) for one in (US, PEER)]
-        self._desk.respond(asked.request_id, members)
+        self._registry.respond(asked.request_id, members)
         return True
 
 
 async def test_members_are_asked_for_from_registration_on_and_ever_more_rarely(rng: Random) -> None:
-    desk, neighbors = ProviderRegistry(), [0]
+    registry, neighbors = ProviderRegistry(), [0]
     learnt: list[tuple[Any, str]] = []
     peers: Any = SimpleNamespace(own_id=US, learn=lambda *hint: learnt.append(hint))
-    server = Server(desk)
+    server = Server(registry)
     custom = ProviderScheme(
-        desk,
+        registry,
         TOPIC,
         peers,
         own_ticket=lambda: "ours",
@@ -71,7 +71,7 @@ async def test_members_are_asked_for_from_registration_on_and_ever_more_rarely(r
         await anyio.sleep(1000)
         assert server.asked == []
         registered_at = anyio.current_time()
-        desk.register("server", ["rendezvous"], server.ask)
+        registry.register("server", ["rendezvous"], server.ask)
         await anyio.sleep(60)
         neighbors[0] = CALM_NEIGHBORS
         await anyio.sleep(300)
@@ -87,6 +87,11 @@ async def test_members_are_asked_for_from_registration_on_and_ever_more_rarely(r
     assert calm == [pytest.approx(CALM_INTERVAL_S, rel=JITTER / 2)] * len(calm)
     assert len(calm) >= 4
     asked = server.asked[0][1]
-    assert (asked.kind, asked.endpoint_id, asked.topic_id, asked.ticket) == ("rendezvous", US, TOPIC, "ours")
+    assert (asked.kind, asked.endpoint_id, asked.topic_id, asked.ticket) == (
+        "rendezvous",
+        US.hex(),
+        TOPIC.hex(),
+        "ours",
+    )
     assert members == {PEER}
     assert {origin for _, origin in learnt} == {"provider"}

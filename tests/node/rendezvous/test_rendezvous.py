@@ -5,18 +5,22 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
+from types import SimpleNamespace
 
 import anyio
 import anyio.lowlevel
 import pytest
 
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
+from kukuri_sidecar.node.service import NetworkChange, NodeContext
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.events import AnnouncePeer
 from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId, Target
 from kukuri_sidecar.wire.keys import SecretKey
 from node.rendezvous.fakes import LOOKUP_S, TOPIC, FakeDht, FakePeers, FakeTopic, Network
@@ -37,19 +41,18 @@ class World:
         self.dht = FakeDht(self.network, OWN)
         self.peers, self.topic = FakePeers({OTHER: PEER}), FakeTopic()
         self.nearby = LocalNetworkRendezvous(SecretKey(bytes(32)).endpoint_id, self.peers, TimerQueue())  # type: ignore[arg-type]
-        self.rendezvous = Rendezvous(
-            identity=SecretKey(bytes(32)),
-            nearby=self.nearby,
-            dht=self.dht if has_dht else None,  # type: ignore[arg-type]  # stand-ins
-            providers=ProviderRegistry(),
-            own_ticket=lambda: None,
-            peers=self.peers,  # type: ignore[arg-type]
-            own_addresses=lambda: (OWN,),
-            port=lambda: OWN.port,
-            emit=lambda _: None,
-            rng=rng,
-            wall_ms=lambda: round(1e9 + anyio.current_time() * 1000),
+        self.dht.is_on = has_dht
+        context = NodeContext(
+            SecretKey(bytes(32)),
+            Config(),
+            lambda _: None,
+            rng,
+            lambda: round(1e9 + anyio.current_time() * 1000),
         )
+        local = SimpleNamespace(
+            addresses=lambda: (OWN,), port=lambda: OWN.port, data=lambda _: EndpointData()
+        )
+        self.rendezvous = Rendezvous(context, local, self.dht, ProviderRegistry(), self.nearby, self.peers)
 
     def join(self, plan: Plan = ANNOUNCE) -> bool:
         return self.rendezvous.start(
@@ -73,7 +76,7 @@ async def test_without_a_dht_nothing_begins_and_that_is_said(rng: Random) -> Non
     world = World(rng, has_dht=False)
     async with world.running():
         assert not world.join()
-        world.rendezvous.stop(TOPIC)
+        world.rendezvous.withdraw(TOPIC)
 
 
 async def test_what_is_searched_is_shown_on_this_network_and_nothing_else(rng: Random) -> None:
@@ -84,7 +87,7 @@ async def test_what_is_searched_is_shown_on_this_network_and_nothing_else(rng: R
     world.join(NONE)
     assert world.nearby.tags() == ()
     world.join()
-    world.rendezvous.stop(TOPIC)
+    world.rendezvous.withdraw(TOPIC)
     assert world.nearby.tags() == ()
 
 
@@ -113,7 +116,7 @@ async def test_leaving_ends_the_search_at_once(rng: Random) -> None:
     async with world.running():
         world.join()
         await anyio.sleep(LOOKUP_S / 2)
-        world.rendezvous.stop(TOPIC)
+        world.rendezvous.withdraw(TOPIC)
         await anyio.wait_all_tasks_blocked()
         assert world.dht.running == 0
         before = len(world.dht.commands)
@@ -127,7 +130,7 @@ async def test_a_topic_left_in_the_moment_of_its_join_is_not_searched(rng: Rando
     world = World(rng)
     async with world.running():
         world.join()
-        world.rendezvous.stop(TOPIC)
+        world.rendezvous.withdraw(TOPIC)
         await anyio.sleep(60)
         assert world.dht.commands == []
 
@@ -151,7 +154,7 @@ async def test_a_topic_can_be_left_and_joined_again(rng: Random) -> None:
             world.join()
             await anyio.sleep(LOOKUP_S / 2)
             assert len(world.dht.commands) == rounds
-            world.rendezvous.stop(TOPIC)
+            world.rendezvous.withdraw(TOPIC)
 
 
 async def test_another_plan_replaces_the_search_and_no_scheme_ends_it(rng: Random) -> None:
@@ -201,12 +204,12 @@ async def test_in_another_network_a_member_announces_itself_at_once(rng: Random)
         world.join()
         await anyio.sleep(60)
         announced = sum(isinstance(command, AnnouncePeer) for command in world.dht.commands)
-        world.rendezvous.network_changed()
+        world.rendezvous.network_changed(NetworkChange.MOVED)
         await anyio.sleep(2 * LOOKUP_S)
         assert sum(isinstance(command, AnnouncePeer) for command in world.dht.commands) == announced + 1
-        world.rendezvous.stop(TOPIC)
+        world.rendezvous.withdraw(TOPIC)
         await anyio.sleep(1)
         before = len(world.dht.commands)
-        world.rendezvous.network_changed()
+        world.rendezvous.network_changed(NetworkChange.MOVED)
         await anyio.sleep(60)
         assert len(world.dht.commands) == before

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
-from kukuri_sidecar.node.storage.memory import (
+from kukuri_sidecar.node.persistence.memory import (
     BANS_FILE,
     OPINIONS_FILE,
     PEERS_FILE,
@@ -20,12 +20,11 @@ from kukuri_sidecar.node.storage.memory import (
     RememberedBan,
     RememberedOpinion,
     RememberedPeer,
-    RememberedPlan,
     RememberedRecord,
-    RememberedTopic,
 )
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.remembered import RememberedPlan, RememberedTopic
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.addr import SocketAddr

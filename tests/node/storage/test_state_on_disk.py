@@ -20,11 +20,9 @@ import pytest
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.settings import CONFIG_FILE, Settings
 from kukuri_sidecar.node.dht.memory import DHT_FILE, DhtMemory
+from kukuri_sidecar.node.identity_rotation import rotate_identity
 from kukuri_sidecar.node.node import Node
-from kukuri_sidecar.node.startup import NodeOptions
-from kukuri_sidecar.node.storage import identity
-from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
-from kukuri_sidecar.node.storage.memory import (
+from kukuri_sidecar.node.persistence.memory import (
     BANS_FILE,
     OPINIONS_FILE,
     PEERS_FILE,
@@ -35,16 +33,21 @@ from kukuri_sidecar.node.storage.memory import (
     RememberedOpinion,
     RememberedPeer,
     RememberedRecord,
-    RememberedTopic,
 )
+from kukuri_sidecar.node.persistence.persistence import Autosave
+from kukuri_sidecar.node.startup import NodeOptions
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.identity import IDENTITY_FILE
 from kukuri_sidecar.node.storage.profile import LOCK_FILE, Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 from kukuri_sidecar.wire.keys import SecretKey
+from node.services import service
 from peers.sidecar import LOOPBACK
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="fork, and the steps of a POSIX write")
@@ -198,8 +201,7 @@ async def test_a_save_during_the_end_forgets_no_topic(folder: Path) -> None:
         await tasks.start(node.run)
         await node.shutdown(0)
         before = contents(folder)[TOPICS_FILE]
-        assert node._keeper is not None
-        await node._keeper.save()
+        await service(node, Autosave).keeper.save()
         assert contents(folder)[TOPICS_FILE] == before
         tasks.cancel_scope.cancel()
 
@@ -209,20 +211,20 @@ async def test_a_new_identity_keeps_the_rest_of_the_profile(folder: Path) -> Non
     """Everything by which others could recognise us changes; our knowledge of other peers stays."""
     config = {**LOOPBACK, "dht": {"bootstrap_nodes": ["127.0.0.1:1"]}}
     node = await Node.open(NodeOptions(data_dir=folder, config=config), lambda _: None)
-    before, known = contents(folder), node._dht.saved()[False]
-    heir = await node.rotate_identity(SecretKey(os.urandom(32)), 0)
+    before, known = contents(folder), node.dht.saved()[False]
+    heir = await rotate_identity(node, SecretKey(os.urandom(32)), 0)
     try:
         assert heir.endpoint_id != node.endpoint_id
-        assert heir._dht.saved()[False].nodes == known.nodes
-        assert heir._dht.saved()[False].node_id != known.node_id
-        assert heir._book.proven() == node._book.proven() != []
+        assert heir.dht.saved()[False].nodes == known.nodes
+        assert heir.dht.saved()[False].node_id != known.node_id
+        assert heir.startup.book.proven() == node.startup.book.proven() != []
         assert heir.peers.opinions.all() == node.peers.opinions.all() != {}
-        assert heir._freshness.newest() == node._freshness.newest() != {}
+        assert heir.startup.freshness.newest() == node.startup.freshness.newest() != {}
         after = contents(folder)
         assert [name for name in FILES if after[name] != before[name]] == [IDENTITY_FILE]
     finally:
-        assert heir._profile is not None
-        heir._profile.close()
+        assert heir.profile is not None
+        heir.profile.close()
 
 
 @pytest.mark.anyio
@@ -241,5 +243,5 @@ async def test_damaged_caches_are_moved_aside_and_reported(folder: Path, damage:
             assert (folder / f"{name}.corrupt").read_bytes() == damage
             assert not (folder / name).exists()
     finally:
-        assert node._profile is not None
-        node._profile.close()
+        assert node.profile is not None
+        node.profile.close()

@@ -11,7 +11,7 @@ import pytest
 
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.wire.ids import TopicId
 from sim.nodes import TOPIC, Node, World, simulated_world, until
 

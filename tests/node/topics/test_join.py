@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.join import (
     ATTEMPT_TIMEOUT_S,
     CANDIDATES_PER_ATTEMPT,

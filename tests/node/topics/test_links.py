@@ -8,8 +8,9 @@ from typing import cast
 
 import pytest
 
+from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
-from kukuri_sidecar.node.topics.links import SIMULTANEOUS_S, Links
+from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.wire.ids import EndpointId
 
 LESSER, GREATER = EndpointId(bytes(32)), EndpointId(bytes([1]) * 32)

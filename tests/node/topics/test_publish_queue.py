@@ -7,7 +7,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import LimitReached
-from kukuri_sidecar.node.events import NodeEvent, TopicPublished
+from kukuri_sidecar.events import Event, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.publish_queue import (
     CONFIRM_NEIGHBORS,
@@ -33,9 +33,9 @@ class Told:
     """The events for the host, with their times."""
 
     def __init__(self) -> None:
-        self.events: list[tuple[float, NodeEvent]] = []
+        self.events: list[tuple[float, Event]] = []
 
-    def emit(self, event: NodeEvent) -> None:
+    def emit(self, event: Event) -> None:
         self.events.append((anyio.current_time(), event))
 
     def take(self) -> list[tuple[int, str, int]]:
@@ -43,8 +43,8 @@ class Told:
         events, self.events = self.events, []
         taken = []
         for _, event in events:
-            assert isinstance(event, TopicPublished)
-            taken.append((int.from_bytes(event.message_id, "big"), event.state, event.acked_by))
+            assert isinstance(event, TopicPublishedEvent)
+            taken.append((int(event.message_id, 16), event.state, event.acked_by))
         return taken
 
 
@@ -100,7 +100,7 @@ async def test_a_message_expires_at_its_moment_and_the_host_is_told(queue: Queue
         queue.add(message(number, ttl_s))
     await anyio.sleep(6)
     assert [(round(at - start, 6), event) for at, event in told.events] == [
-        (5.0, TopicPublished(TOPIC, name(2), "expired", 0))
+        (5.0, TopicPublishedEvent(TOPIC.hex(), name(2).hex(), "expired", 0))
     ]
     assert len(queue) == 2
     await anyio.sleep(60)
@@ -158,7 +158,9 @@ async def test_queues_of_two_topics_do_not_disturb_each_other(timer_queue: Timer
     second.add(message(2, 5.0))
     first.take_all(anyio.current_time())
     await anyio.sleep(10)
-    assert [event for _, event in told.events] == [TopicPublished(OTHER_TOPIC, name(2), "expired", 0)]
+    assert [event for _, event in told.events] == [
+        TopicPublishedEvent(OTHER_TOPIC.hex(), name(2).hex(), "expired", 0)
+    ]
 
 
 @pytest.mark.parametrize("run", range(10))
@@ -257,7 +259,9 @@ async def test_the_same_message_in_two_topics_is_two_messages(receipts: Receipts
     one, other = receipts.open(TOPIC, name(1)), receipts.open(OTHER_TOPIC, name(1))
     one.sent_to = other.sent_to = 1
     other.note_ack()
-    assert [event for _, event in told.events] == [TopicPublished(OTHER_TOPIC, name(1), "acked", 1)]
+    assert [event for _, event in told.events] == [
+        TopicPublishedEvent(OTHER_TOPIC.hex(), name(1).hex(), "acked", 1)
+    ]
 
 
 async def test_awaited_confirmations_have_a_most(receipts: Receipts, told: Told) -> None:

@@ -9,7 +9,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, NoNeighbors, RateLimited
-from kukuri_sidecar.node.events import NeighborUp, NodeEvent, TopicInvalid, TopicPublished
+from kukuri_sidecar.events import Event, NeighborUpEvent, TopicInvalidEvent, TopicPublishedEvent
 from kukuri_sidecar.node.topics.envelopes import AUTHOR_BURST, AUTHOR_PER_S, Flaw, Mode
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
 from kukuri_sidecar.proto.author_order import HOLD_S
@@ -70,7 +70,7 @@ def gossip(content: bytes, hops: int | None = 0) -> Gossip:
 
 
 def invalid(node: Node) -> list[tuple[int, str]]:
-    return [(event.count, event.reason) for event in node.events if isinstance(event, TopicInvalid)]
+    return [(event.count, event.reason) for event in node.events if isinstance(event, TopicInvalidEvent)]
 
 
 def sealed_by(
@@ -95,12 +95,12 @@ async def test_signed_messages_pass_a_raw_node_unchanged_and_are_unwrapped(attac
     a.publish(b"from a")
     b.publish(b"from b")
     await until(lambda: len(m.received) == len(c.received) == 2, 5)
-    assert [(e.payload, e.author, e.author_seq) for e in b.messages] == [(b"from a", a.id, 1)]
-    assert [(e.payload, e.author, e.author_seq) for e in a.messages] == [(b"from b", b.id, 1)]
+    assert [(e.payload_b64, e.author, e.author_seq) for e in b.messages] == [(b"from a", a.id.hex(), 1)]
+    assert [(e.payload_b64, e.author, e.author_seq) for e in a.messages] == [(b"from b", b.id.hex(), 1)]
     assert set(m.received) == set(c.received)
     assert all(len(content) == len(b"from a") + 115 for content in m.received)
     assert {e.author for e in m.messages + c.messages} == {None}
-    assert b.messages[0].delivered_from == m.id, "the last hop, not the author"
+    assert b.messages[0].delivered_from == m.id.hex(), "the last hop, not the author"
 
 
 Attack = Callable[[Node, Node, bytes], bytes]  # (m, a, an unpublished envelope of m) -> what m injects
@@ -184,10 +184,10 @@ async def test_the_first_and_every_hundredth_invalid_message_is_told(attacked: l
         if number % 50 == 0:
             await anyio.sleep(0.1)
     await anyio.sleep(SETTLED_S)
-    told = [event for event in b.events if isinstance(event, TopicInvalid)]
+    told = [event for event in b.events if isinstance(event, TopicInvalidEvent)]
     assert [event.count for event in told] == [1, 100, 200, 300]
     assert {(event.topic_id, event.reason, event.delivered_from) for event in told} == {
-        (TOPIC, "unsigned", m.id)
+        (TOPIC.hex(), "unsigned", m.id.hex())
     }
     assert b.info.invalid == 301
 
@@ -212,7 +212,7 @@ async def test_an_author_that_floods_is_cut_to_its_rate_and_nobody_else_is(attac
     a.publish(b"patience")
     await until(lambda: b"patience" in b.received, 5)
     await anyio.sleep(SETTLED_S)
-    by_m = [e for e in b.messages if e.author == m.id]
+    by_m = [e for e in b.messages if e.author == m.id.hex()]
     assert len(by_m) == pytest.approx(AUTHOR_BURST, abs=5)
     assert b.info.invalid == flood - len(by_m)
     assert invalid(b)[0] == (1, "too_many")
@@ -255,9 +255,9 @@ async def test_every_mode_beside_every_other(world: World) -> None:
     raw.publish(b"raw")
     await until(lambda: len(auto2.received) == 3 and len(raw.received) == 2, 5)
     await anyio.sleep(SETTLED_S)
-    assert [(e.payload, e.author, e.author_seq) for e in s2.messages] == [(b"signed", s.id, 1)]
-    assert {(e.payload, e.author, e.author_seq) for e in auto2.messages} == {
-        (b"signed", s.id, 1),
+    assert [(e.payload_b64, e.author, e.author_seq) for e in s2.messages] == [(b"signed", s.id.hex(), 1)]
+    assert {(e.payload_b64, e.author, e.author_seq) for e in auto2.messages} == {
+        (b"signed", s.id.hex(), 1),
         (b"automatic", None, None),
         (b"raw", None, None),
     }
@@ -460,7 +460,7 @@ async def test_a_message_for_neighbours_only_is_signed_goes_no_further_and_canno
     m.say(a, gossip(m.received[0], None))
     m.say(a, gossip(m.received[0], None))
     await anyio.sleep(SETTLED_S)
-    assert [(e.payload, e.author, e.round) for e in a.messages] == [(b"psst", b.id, None)]
+    assert [(e.payload_b64, e.author, e.round) for e in a.messages] == [(b"psst", b.id.hex(), None)]
     assert invalid(a) == [(1, "replayed")]
 
 
@@ -472,7 +472,7 @@ async def test_a_signed_message_does_not_wait_until_it_is_worthless(world: World
     await anyio.sleep(89)
     a.publish(b"late", queue=True, ttl_s=300)
     await anyio.sleep(2)
-    assert [e.state for e in a.events if isinstance(e, TopicPublished)] == ["expired"]
+    assert [e.state for e in a.events if isinstance(e, TopicPublishedEvent)] == ["expired"]
     await b.join(a.hint, mode=SIGNED)
     await until(lambda: b.received == [b"late"], 30)
     assert b.info.invalid == 0
@@ -499,9 +499,9 @@ async def test_what_waited_goes_before_what_is_published_afterwards(
     is_up = anyio.Event()
     emit = a.topics._emit
 
-    def watch(event: NodeEvent) -> None:
+    def watch(event: Event) -> None:
         emit(event)
-        if isinstance(event, NeighborUp):
+        if isinstance(event, NeighborUpEvent):
             is_up.set()
 
     monkeypatch.setattr(a.topics, "_emit", watch)
@@ -553,9 +553,9 @@ async def test_among_hostile_and_plain_nodes_signed_ones_hear_each_other_exactly
     await anyio.sleep(SETTLED_S)
     for node in signed:
         for author in signed:
-            heard = [e.payload for e in node.messages if e.author == author.id]
+            heard = [e.payload_b64 for e in node.messages if e.author == author.id.hex()]
             assert sorted(heard) == sorted([] if author is node else sent[author])
-        assert {e.author for e in node.messages} <= {author.id for author in signed}
+        assert {e.author for e in node.messages} <= {author.id.hex() for author in signed}
 
 
 def test_attacks_name_every_flaw_but_the_rate() -> None:

@@ -8,10 +8,12 @@ from random import Random
 import anyio
 import pytest
 
+from kukuri_sidecar import events
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, ModeMismatch, NoNeighbors, UnknownTopic
-from kukuri_sidecar.node import events
-from kukuri_sidecar.node.events import PeerChanged, PeerState, TopicPublished, TopicState
+from kukuri_sidecar.events import PeerStateEvent, TopicPublishedEvent
 from kukuri_sidecar.node.peers.pool import MAX_SPARE_CONNECTIONS
+from kukuri_sidecar.node.service import NetworkChange
+from kukuri_sidecar.node.states import PeerState, TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.gossip_link import MAX_BACKLOG_BYTES
 from kukuri_sidecar.node.topics.link_watch import SLOW_TIMEOUT_S
@@ -42,7 +44,7 @@ async def test_two_nodes_meet_and_talk_whoever_dials(world: World) -> None:
     await until(lambda: a.neighbors() == b.neighbors() == 1, 1)
     assert a.publish(b"from a") == b.publish(b"from b") == "accepted"
     await until(lambda: a.received == [b"from b"] and b.received == [b"from a"], 1)
-    changes = [e.state for e in a.events if isinstance(e, PeerChanged)]
+    changes = [e.state for e in a.events if isinstance(e, PeerStateEvent)]
     assert changes == [PeerState.CONNECTED]
 
 
@@ -100,11 +102,11 @@ async def test_who_lost_an_address_dials_those_who_had_dialled_it(world: World) 
     await b.join(a.hint)
     await until(lambda: a.neighbors() == 1)
     dials = len(b.endpoint.dials)
-    a.peers.network_changed(lost_address=True)
-    b.peers.network_changed(lost_address=True)
+    a.peers.network_changed(NetworkChange.MOVED | NetworkChange.INTERFACE_LOST)
+    b.peers.network_changed(NetworkChange.MOVED | NetworkChange.INTERFACE_LOST)
     assert 5 < await until(lambda: len(a.endpoint.dials) == 1, 10) < 6
     assert len(b.endpoint.dials) == dials
-    assert [e.state for e in a.events if isinstance(e, PeerChanged)] == [PeerState.CONNECTED]
+    assert [e.state for e in a.events if isinstance(e, PeerStateEvent)] == [PeerState.CONNECTED]
     await anyio.sleep(10)
     assert a.neighbors() == b.neighbors() == 1
 
@@ -116,7 +118,7 @@ async def test_a_lost_neighbor_is_replaced_and_the_return_of_the_lost_one_notice
     await until(lambda: a.state is b.state is TopicState.JOINED)
     world.net.partition([a.endpoint], [b.endpoint])
     await until(lambda: a.state is b.state is TopicState.ISOLATED, 20)
-    downs = [e.reason for e in a.events if isinstance(e, events.NeighborDown)]
+    downs = [e.reason for e in a.events if isinstance(e, events.NeighborDownEvent)]
     assert downs == ["connection_lost"]
     await anyio.sleep(60)
     world.net.heal()
@@ -174,8 +176,8 @@ async def test_a_message_waits_for_the_first_neighbor_and_is_confirmed(world: Wo
     await anyio.sleep(5)
     await b.join(a.hint)
     await until(lambda: b.received == [b"early"], 5)
-    await until(lambda: any(isinstance(e, TopicPublished) for e in a.events), 1)
-    fates = [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublished)]
+    await until(lambda: any(isinstance(e, TopicPublishedEvent) for e in a.events), 1)
+    fates = [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublishedEvent)]
     assert fates == [("acked", 1)]
 
 
@@ -185,9 +187,9 @@ async def test_a_waiting_message_expires(world: World) -> None:
     a.publish(b"short", queue=True, ttl_s=2)
     a.publish(b"long", queue=True, ttl_s=4)
     await anyio.sleep(3)
-    assert [e.state for e in a.events if isinstance(e, TopicPublished)] == ["expired"]
+    assert [e.state for e in a.events if isinstance(e, TopicPublishedEvent)] == ["expired"]
     await a.topics.leave(TOPIC)
-    assert [e.state for e in a.events if isinstance(e, TopicPublished)] == ["expired", "failed"]
+    assert [e.state for e in a.events if isinstance(e, TopicPublishedEvent)] == ["expired", "failed"]
 
 
 @pytest.mark.parametrize("count", [MAX_QUEUED_MESSAGES - 1, MAX_QUEUED_MESSAGES, MAX_QUEUED_MESSAGES + 1])
@@ -210,7 +212,7 @@ async def test_a_publish_that_nobody_acknowledges_expires(world: World) -> None:
         connection.reads = False
     a.publish(b"into the void", confirm=True)
     await anyio.sleep(31)
-    assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublished)] == [("expired", 0)]
+    assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublishedEvent)] == [("expired", 0)]
 
 
 async def test_two_neighbors_must_acknowledge(world: World) -> None:
@@ -220,8 +222,8 @@ async def test_two_neighbors_must_acknowledge(world: World) -> None:
     await c.join(a.hint)
     await until(lambda: a.neighbors() == b.neighbors() == c.neighbors() == 2, 5)
     a.publish(b"sure", confirm=True)
-    await until(lambda: any(isinstance(e, TopicPublished) for e in a.events), 1)
-    assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublished)] == [("acked", 2)]
+    await until(lambda: any(isinstance(e, TopicPublishedEvent) for e in a.events), 1)
+    assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublishedEvent)] == [("acked", 2)]
 
 
 async def test_a_neighbor_whose_send_half_died_without_a_sign_is_met_anew(world: World) -> None:
@@ -264,7 +266,7 @@ async def test_leaving_is_seen_and_ends_the_connection(world: World) -> None:
     await until(lambda: a.neighbors() == 1)
     await b.topics.leave(TOPIC)
     await until(lambda: a.state is TopicState.ISOLATED, 1)
-    assert [e.reason for e in a.events if isinstance(e, events.NeighborDown)] == ["left"]
+    assert [e.reason for e in a.events if isinstance(e, events.NeighborDownEvent)] == ["left"]
     await until(lambda: not b.endpoint.connections, 6)
     with pytest.raises(UnknownTopic):
         b.publish(b"gone")
@@ -294,7 +296,7 @@ async def test_a_paused_topic_is_silent_and_comes_back_as_it_was(world: World) -
     await b.join()
     await until(lambda: a.neighbors() == b.neighbors() == 1, 10)
     assert (b.info.mode, b.info.messages_in) == (Mode.SIGNED, 1)
-    shown = [e.state for e in b.events if isinstance(e, events.TopicChanged)]
+    shown = [e.state for e in b.events if isinstance(e, events.TopicStateEvent)]
     assert shown.count(TopicState.PAUSED) == 1
     await b.topics.leave(TOPIC, forget=False)
     assert await b.topics.leave(TOPIC) is TopicState.LEFT
@@ -412,8 +414,8 @@ async def test_a_changed_network_ends_every_pause(world: World) -> None:
         b.endpoint.is_up = False
         await anyio.sleep(1)
     b.endpoint.is_up = True
-    a.peers.network_changed()
-    a.topics.network_changed()
+    a.peers.network_changed(NetworkChange.MOVED)
+    a.topics.network_changed(NetworkChange.MOVED)
     assert await until(lambda: a.state is TopicState.JOINED) < 1
 
 

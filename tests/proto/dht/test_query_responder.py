@@ -283,7 +283,7 @@ def test_nor_does_nonsense(tid: bytes, rest: bytes) -> None:
 @settings(max_examples=150)
 def test_the_size_that_is_counted_is_never_less_than_the_real_one(query: Query) -> None:
     core = served()
-    server = core.engine._desk.server
+    server = core.engine._registry.server
     for budget in (1_200, 400, 250):
         answer = server.answer(query, ASKER, budget, True, 0.0)
         size = len(encode_message(answer.message))

@@ -9,12 +9,12 @@ from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.net.quic import QuicLimits
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.meaning import bind_address
-from kukuri_sidecar.node.topics.gossip_link import MAX_STREAM_BACKLOG_BYTES
 from kukuri_sidecar.proto.dht.config import DhtConfig
 from kukuri_sidecar.proto.gossip.config import GossipConfig, MembershipConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 
 DHT_SHARE = 0.1  # share of the upload cap for answers to DHT queries of others
+MAX_STREAM_BACKLOG_BYTES = 3 << 20  # what a gossip link queues, and two of the largest messages
 MIN_STREAMS = 128  # streams a peer may always open towards us
 
 

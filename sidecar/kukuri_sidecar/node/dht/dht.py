@@ -1,4 +1,4 @@
-"""The DHT service: one Mainline node per address family, on the sockets that QUIC uses too.
+"""The DHT driver: one Mainline node per address family, on the sockets that QUIC uses too.
 
 It runs lookups and streams their findings; it knows nothing of topics or records.
 """
@@ -51,7 +51,7 @@ RawDatagram = tuple[bytes, tuple[str, int]]
 
 
 class Dht:
-    """The DHT service; active while ``run`` runs, which may be started again. Call it on the event loop."""
+    """Takes part in the DHT while ``run`` runs, which may be started again. Call it on the event loop."""
 
     def __init__(
         self,
@@ -94,6 +94,23 @@ class Dht:
             finally:
                 self._saved = self.saved()
                 self._leave()
+
+    def rebind(self, bound: Sequence[SocketAddr]) -> bool:
+        """Join again from other sockets with the known nodes, or leave if there is no socket.
+
+        Returns whether the sockets differ; running lookups have then ended as cancelled.
+        """
+        if bound == self._bound:
+            return False
+        self._bound, self._saved = bound, self.saved()
+        self._leave()
+        self._join()
+        return True
+
+    @property
+    def is_on(self) -> bool:
+        """Whether we take part in the DHT."""
+        return bool(self._cores)
 
     def configure(self, config: DhtConfig, bootstrap: Sequence[str]) -> bool:
         """Apply a changed configuration; return whether it means another DHT.

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.entries import Entries, Entry
-from kukuri_sidecar.node.storage.memory import VERSION, Memory
+from kukuri_sidecar.node.storage.state_files import VERSION, StateFiles
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES, SavedNode
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
@@ -59,7 +59,7 @@ class DhtMemory:
 
     is_on = True  # False: nothing is saved
 
-    def __init__(self, memory: Memory, bootstrap: Sequence[str]) -> None:
+    def __init__(self, memory: StateFiles, bootstrap: Sequence[str]) -> None:
         self._memory = memory
         self.moved(bootstrap)
 

@@ -7,11 +7,12 @@ from collections.abc import Callable, Sequence
 
 import anyio
 
+from kukuri_sidecar.common_types import CheckId
+from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.checks import CHECKS, Check, CheckVerdict, by_cause
 from kukuri_sidecar.node.diagnostics.findings import Found, Snapshot
 from kukuri_sidecar.node.diagnostics.probes import PROBES, ProbeContext
-from kukuri_sidecar.node.events import Checked
 
 _log = logging.getLogger(__name__)
 
@@ -19,12 +20,12 @@ _log = logging.getLogger(__name__)
 async def diagnose(
     node: ProbeContext,
     look: Callable[[], Snapshot],
-    told: Callable[[Checked], None],
+    told: Callable[[DiagnosticsResultEvent], None],
     *,
     request_id: str | int | None,
     wanted: Sequence[str] | None,
     timeout_s: float,
-) -> list[Checked]:
+) -> list[DiagnosticsResultEvent]:
     """Run checks and return their results, the likeliest cause first. ``told`` gets each one immediately.
 
     ``wanted`` None: every check. After the timeout, the remaining checks are judged by what is known.
@@ -32,11 +33,13 @@ async def diagnose(
     waiting = [check for check in CHECKS if wanted is None or check.id in wanted]
     needed = {name for check in waiting for name in check.needs}
     found, done = Found(look()), set[str]()
-    verdicts: list[tuple[str, CheckVerdict]] = []
+    verdicts: list[tuple[CheckId, CheckVerdict]] = []
 
-    def result(id_: str, verdict: CheckVerdict) -> Checked:
+    def result(id_: CheckId, verdict: CheckVerdict) -> DiagnosticsResultEvent:
         advice = None if verdict.advice_id is None else ADVICE[verdict.advice_id]
-        return Checked(request_id, id_, verdict.status, verdict.evidence, verdict.advice_id, advice)
+        return DiagnosticsResultEvent(
+            request_id, id_, verdict.status, verdict.evidence, verdict.advice_id, advice
+        )
 
     def judge(check: Check) -> None:
         verdict = check.judge(found)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from kukuri_sidecar.common_types import CheckId
 from kukuri_sidecar.errors import (
     DialTimeout,
     IdentityMismatch,
@@ -21,7 +22,7 @@ from kukuri_sidecar.errors import (
     Refused,
 )
 from kukuri_sidecar.node.diagnostics.findings import Found, Reach, Snapshot, best
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
@@ -377,12 +378,12 @@ def udp_inbound(found: Found) -> CheckVerdict:
 class Check:
     """One check. ``needs`` names the probes that must finish first; if empty, it runs at once."""
 
-    id: str
+    id: CheckId
     judge: Callable[[Found], CheckVerdict]
     needs: frozenset[str] = frozenset()
 
 
-def _check(id_: str, judge: Callable[[Found], CheckVerdict], *needs: str) -> Check:
+def _check(id_: CheckId, judge: Callable[[Found], CheckVerdict], *needs: str) -> Check:
     return Check(id_, judge, frozenset(needs))
 
 
@@ -417,7 +418,7 @@ _WEIGHT: dict[Status, int] = {"fail": 0, "warn": 1, "ok": 2, "skipped": 3}
 _ORDER = {check.id: index for index, check in enumerate(CHECKS)}
 
 
-def by_cause(results: Sequence[tuple[str, CheckVerdict]]) -> list[tuple[str, CheckVerdict]]:
+def by_cause(results: Sequence[tuple[CheckId, CheckVerdict]]) -> list[tuple[CheckId, CheckVerdict]]:
     """Order results by status (fail, warn, ok, skipped), then causes before their consequences."""
     return sorted(results, key=lambda result: (_WEIGHT[result[1].status], _ORDER[result[0]]))
 

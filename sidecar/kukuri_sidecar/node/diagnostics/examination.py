@@ -3,35 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from random import SystemRandom
 
-from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.diagnostics.check_runner import diagnose
 from kukuri_sidecar.node.diagnostics.look import look
 from kukuri_sidecar.node.diagnostics.probes import ProbeContext
 from kukuri_sidecar.node.diagnostics.report import write_report
-from kukuri_sidecar.node.events import Checked, Emit
-from kukuri_sidecar.node.insight.insight import Insight, Services
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.node.insight.insight import Insight, NodeView
 
 
 async def examine(
-    own_id: EndpointId,
-    services: Services,
+    services: NodeView,
     insight: Insight,
-    emit: Emit,
     *,
     wanted: Sequence[str] | None,
     timeout_s: float,
     request_id: str | int | None,
     with_report: bool,
-) -> tuple[list[Checked], str | None]:
+) -> tuple[list[DiagnosticsResultEvent], str | None]:
     """Run the checks as ``diagnose`` does, emit each result as an event, and write a report if requested."""
-    around = ProbeContext(own_id, services, SystemRandom(), wall_ms)
+    context = services.context
+    around = ProbeContext(context.secret.endpoint_id, services, context.rng, context.wall_ms)
     results = await diagnose(
         around,
         lambda: look(around, insight),
-        emit,
+        context.emit,
         request_id=request_id,
         wanted=wanted,
         timeout_s=timeout_s,

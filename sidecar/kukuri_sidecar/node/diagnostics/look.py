@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, cast
 
 from kukuri_sidecar.net.interfaces import local_addresses
 from kukuri_sidecar.node.diagnostics.findings import Snapshot
 from kukuri_sidecar.node.diagnostics.probes import ProbeContext
 from kukuri_sidecar.node.insight.insight import Insight
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.discovery.local import LocalNetwork
-
 
 def look(node: ProbeContext, insight: Insight) -> Snapshot:
     """Return the current state of everything that the checks use."""
     services, health, addresses = node.services, insight.health(), local_addresses()
     dht = services.dht.figures()
-    local = cast("LocalNetwork | None", services.discovery.provider("local"))
+    local = services.discovery.local_network
     last_ms = health.messages.last_received_ms
     return Snapshot(
         config=node.config,
@@ -34,7 +30,7 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
         bound=tuple(services.endpoint.bound),
         limits=services.peers.fill() | services.topics.fill(),
         silence_s=None if last_ms is None else max(0.0, (node.wall_ms() - last_ms) / 1000),
-        is_port_mapped=services.mapping.external is not None,
+        is_port_mapped=services.local.mapped is not None,
         is_multicast_port_taken=local is not None and local.is_port_taken,
         is_local_network_forbidden=local is not None and local.is_forbidden,
     )

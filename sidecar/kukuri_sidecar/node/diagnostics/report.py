@@ -8,14 +8,14 @@ from collections.abc import Sequence
 import msgspec
 
 from kukuri_sidecar import __version__
+from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.config.settings import Settings
-from kukuri_sidecar.node.events import Checked
 from kukuri_sidecar.node.insight.insight import Insight
 
 PRIVATE = ("topic.same_id",)  # anyone who knows a topic's id can join it
 
 
-def write_report(results: Sequence[Checked], insight: Insight, settings: Settings) -> str:
+def write_report(results: Sequence[DiagnosticsResultEvent], insight: Insight, settings: Settings) -> str:
     """Return check results, health and metrics as text, and the names of the configured fields."""
     health, figures = insight.health(), insight.figures()
     components = msgspec.to_builtins(health.components)

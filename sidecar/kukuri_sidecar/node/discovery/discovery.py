@@ -1,4 +1,4 @@
-"""Discovery service: races all sources to find a peer by its id, and runs a publisher for each sink."""
+"""Races all sources to find a peer by its id, and runs a publisher for each sink."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 
 from kukuri_sidecar.errors import NoAddresses, Offline, SidecarError
+from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.discovery.provider import (
     Discovered,
@@ -18,13 +19,14 @@ from kukuri_sidecar.node.discovery.provider import (
     RunnableProvider,
     Sink,
     disclosure_of,
+    found_event,
 )
 from kukuri_sidecar.node.discovery.publisher import OwnData, Publication, Published, Publisher, Publishing
 from kukuri_sidecar.node.discovery.race import Race
-from kukuri_sidecar.node.events import Emit, EndpointFound
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.latencies import Latencies
+from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -95,6 +97,7 @@ class Discovery:
         self._instants = instants
         self._running: list[_Running] = []
         self._tasks: TaskGroup | None = None
+        self.tallies = {source: Tally() for source in ("dns", "pkarr", "local")}  # outlive the providers
         self.latencies: dict[str, Latencies] = {}  # source -> time until its first result
         self.last_latency_ms: int | None = None
 
@@ -270,15 +273,7 @@ class Discovery:
         self, found: Callable[[Discovered], None], request_id: RequestId
     ) -> Callable[[Discovered], None]:
         def tell(discovered: Discovered) -> None:
-            self._emit(
-                EndpointFound(
-                    discovered.endpoint_id,
-                    discovered.provenance,
-                    discovered.addresses,
-                    discovered.relay_urls,
-                    request_id,
-                )
-            )
+            self._emit(found_event(discovered, request_id))
             found(discovered)
 
         return tell

@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 import anyio
 
 from kukuri_sidecar.errors import NoAddresses, Offline
+from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.interfaces import Link, links
 from kukuri_sidecar.net.multicast import Multicast
-from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Disclosure, Discovered
-from kukuri_sidecar.node.events import Emit, EndpointFound
-from kukuri_sidecar.node.insight.health import LocalFacts
-from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
+from kukuri_sidecar.node.discovery.local_topics import LocalTopics
+from kukuri_sidecar.node.discovery.provider import MAX_ADDRESSES, Disclosure, Discovered, found_event
+from kukuri_sidecar.node.states import LocalFacts
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.local.responder import (
@@ -47,7 +47,7 @@ class LocalNetwork:
         self,
         own_id: EndpointId,
         own_addresses: Callable[[], tuple[SocketAddr, ...]],
-        nearby: LocalNetworkRendezvous,
+        nearby: LocalTopics,
         tally: Tally,
         interfaces: tuple[str, ...],
         *,
@@ -215,11 +215,7 @@ class LocalNetwork:
         self._tally.answered(self.name, anyio.current_time())
         self._news.set()
         self._news = anyio.Event()
-        self._emit(
-            EndpointFound(
-                record.endpoint_id, self.name, discovered.addresses, discovered.relay_urls, request_id=None
-            )
-        )
+        self._emit(found_event(discovered))
         self._nearby.found(discovered, record.topic_tags)
 
     def _discovered(self, record: LocalRecord) -> Discovered:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
-from typing import Literal, Protocol, runtime_checkable
+from typing import Literal, Protocol, cast, runtime_checkable
 from urllib.parse import urlsplit
 
+from kukuri_sidecar.common_types import Source
+from kukuri_sidecar.events import PeerFoundEvent
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
@@ -174,3 +176,15 @@ def _network(host: str) -> str:
     if ip in _SHARED:
         return str(_SHARED)
     return str(ipaddress.ip_network((ip, 16 if ip.version == 4 else 64), strict=False))
+
+
+def found_event(discovered: Discovered, request_id: str | int | None = None) -> PeerFoundEvent:
+    """Return the event for a result; ``request_id`` is the host's request, if it asked for the search."""
+    return PeerFoundEvent(
+        endpoint_id=discovered.endpoint_id.hex(),
+        source=cast("Source", discovered.provenance),
+        addresses=[str(address) for address in discovered.addresses],
+        relay_urls=list(discovered.relay_urls),
+        topic_id=None,
+        request_id=request_id,
+    )

@@ -26,9 +26,9 @@ _log = logging.getLogger(__name__)
 class ProviderSource:
     """Asks all providers in parallel. Their results are trusted like user input, private addresses too."""
 
-    def __init__(self, desk: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
+    def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
         """``keepers`` names the providers that store our ticket; another set makes another sink."""
-        self._desk = desk
+        self._registry = registry
         self._own_id = own_id
         self._keepers = keepers
 
@@ -39,7 +39,7 @@ class ProviderSource:
 
     def disclosure(self) -> Disclosure:
         """What providers do with our queries is unknown to us."""
-        asked = ", ".join(self._desk.names("resolve"))
+        asked = ", ".join(self._registry.names("resolve"))
         return Disclosure(
             observable=f"these providers hear whom we look for: {asked}" if asked else None,
             visible_to=f"whomever these providers tell: {', '.join(self._keepers)}",
@@ -53,7 +53,7 @@ class ProviderSource:
         addresses: dict[str, dict[SocketAddr, None]] = {}  # by provider
         relays: dict[str, dict[str, None]] = {}
         failures: list[SidecarError] = []
-        async with aclosing(self._desk.ask("resolve", endpoint_id)) as answers:
+        async with aclosing(self._registry.ask("resolve", endpoint_id)) as answers:
             async for answer in answers:
                 if _has_failed(answer, failures):
                     continue
@@ -76,7 +76,7 @@ class ProviderSource:
         stored = 0
         failures: list[SidecarError] = []
         ticket = ticket_of(self._own_id, data)
-        async with aclosing(self._desk.ask("publish", self._own_id, ticket=ticket)) as answers:
+        async with aclosing(self._registry.ask("publish", self._own_id, ticket=ticket)) as answers:
             async for answer in answers:
                 if not _has_failed(answer, failures):
                     stored += answer.is_last

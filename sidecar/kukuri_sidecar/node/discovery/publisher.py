@@ -6,13 +6,15 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
+from typing import cast
 
 import anyio
 
+from kukuri_sidecar.common_types import Sink as SinkName
 from kukuri_sidecar.errors import DialTimeout, InternalError, LimitReached, NoAddresses, Offline, SidecarError
+from kukuri_sidecar.events import Emit, PublishedEvent
 from kukuri_sidecar.net.clock import Instants, whole_ms
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
-from kukuri_sidecar.node.events import Emit, RecordPublished
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -186,7 +188,7 @@ class Publisher:
         self._due = min(self._due, now + pause)  # a publication may have been requested meanwhile
         next_at_ms = self._instants.at_ms(self._due, now) if self._due < inf else None
         publication = Publication(self.name, not error, stored, error, next_at_ms)
-        self._emit(RecordPublished(self.name, publication.ok, error, publication.next_at_ms))
+        self._emit(PublishedEvent(cast("SinkName", self.name), publication.ok, error, publication.next_at_ms))
         return publication
 
     async def _tell(self, data: EndpointData) -> tuple[int, str | None]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import uses_dht
@@ -14,12 +15,11 @@ from kukuri_sidecar.node.discovery.dht import DhtRecords
 from kukuri_sidecar.node.discovery.discovery import Source
 from kukuri_sidecar.node.discovery.dns import DnsRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.discovery.local_topics import LocalTopics
 from kukuri_sidecar.node.discovery.pkarr import PkarrRecords
 from kukuri_sidecar.node.discovery.provider_source import ProviderSource
 from kukuri_sidecar.node.discovery.publisher import Publishing
-from kukuri_sidecar.node.events import Emit
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
-from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.tally import Tally
@@ -39,7 +39,7 @@ class SourceContext:
     providers: ProviderRegistry
     freshness: Freshness
     own_addresses: Callable[[], tuple[SocketAddr, ...]]
-    nearby: LocalNetworkRendezvous
+    nearby: LocalTopics
     timer_queue: TimerQueue
     tallies: Mapping[str, Tally]
     """Query statistics by source."""

@@ -12,7 +12,7 @@ from math import inf
 
 from kukuri_sidecar.errors import UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
-from kukuri_sidecar.node.events import Online, Udp
+from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
 from kukuri_sidecar.proto.tally import Tally
 
 SETTLE_S = 5.0  # longer than the effect of one lost packet, shorter than a person's patience
@@ -26,24 +26,6 @@ MAX_FAILURES = 3  # consecutive failures of every server: more cannot be chance
 SLOW_HOST_BYTES = 1 << 20  # backlog of an application that reads too slowly
 
 _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
-
-
-@dataclass(frozen=True, slots=True)
-class LocalFacts:
-    """Local discovery: the number of links and of received messages, our own included."""
-
-    links: int
-    heard: int
-    error: str | None
-
-
-@dataclass(frozen=True, slots=True)
-class RelayFacts:
-    """Our home relay, the number of configured relays, and how many of them refuse or do not answer."""
-
-    home: str | None = None
-    wanted: int = 0
-    failing: int = 0
 
 
 @dataclass(frozen=True, slots=True)

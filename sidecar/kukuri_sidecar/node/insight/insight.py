@@ -5,12 +5,14 @@ The owner of the node calls ``tick`` about once a second, from a timer that it h
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Final, Protocol, cast
 
 import anyio
+from anyio.abc import TaskStatus
 
+from kukuri_sidecar.events import HealthChangedEvent, SourceChangedEvent
 from kukuri_sidecar.figures import (
     BandwidthFigures,
     BootstrapFigures,
@@ -31,43 +33,30 @@ from kukuri_sidecar.figures import (
     RpcFigures,
     TopicHealth,
 )
-from kukuri_sidecar.net.clock import Instants, WallMs
+from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.process import cpu_ms, open_fds, rss_bytes
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.dht import Dht
-from kukuri_sidecar.node.discovery.discovery import Discovery
-from kukuri_sidecar.node.events import Emit, HealthChanged, Online, SourceChanged, TopicState
+from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.insight.health import Facts, HealthWatch
 from kukuri_sidecar.node.insight.rates import MINUTE_S, Rates
-from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
-from kukuri_sidecar.node.reachability.port_mapping import PortMapping
+from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
+from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.latencies import Latencies
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.ticket import parse_peer
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.node.discovery.local import LocalNetwork
-
 BANDWIDTH_S = 5.0  # averaging window: short enough to show a burst, long enough for a readable number
-SOURCES = ("dht", "dns", "pkarr", "local")
-
-Fill = Mapping[str, tuple[int, int]]
-"""Name of a bound -> (used, limit)."""
-
-
-class Bounded(Protocol):
-    """A service with bounded resources."""
-
-    def fill(self) -> Fill:
-        """Return name -> (used, limit), with the names that LimitReached uses."""
+SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,49 +71,42 @@ class RpcStatus:
     fill: Fill = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Services:
-    """The services to observe."""
+class NodeView(Protocol):
+    """The attributes of the node that metrics, health and diagnostics read."""
 
+    context: NodeContext
     settings: Settings
+    profile: Profile | None
     endpoint: QuicEndpoint
     dht: Dht
     home: HomeRelay
-    tallies: Mapping[str, Tally]
-    discovery: Discovery
+    local: LocalEndpoint
+    udp: UdpMonitor
+    discovery: DiscoveryService
     rendezvous: Rendezvous
-    book: AddressBook
     peers: PeerPool
     topics: Topics
-    profile: Profile | None
-    bounded: Sequence[Bounded]
-    online: Callable[[], Online]
-    udp: UdpMonitor
-    mapping: PortMapping
 
 
-class Insight:
+class Insight(Service):
     """Metrics and health of the node. The owner of the node must set ``host``."""
 
-    def __init__(
-        self, services: Services, emit: Emit, wall_ms: WallMs, before_look: Callable[[], None] = lambda: None
-    ) -> None:
-        """``before_look`` is called before each observation in ``run``, from a task."""
-        self._before_look = before_look
+    def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus
         self._services = services
-        self._emit = emit
-        self._instants = Instants(wall_ms)
-        self._since_ms = wall_ms()
+        self._emit = services.context.emit
+        self._instants = Instants(services.context.wall_ms)
+        self._since_ms = services.context.wall_ms()
         self._health = HealthWatch()
         self._rates = Rates()
         self._due = anyio.Event()
 
-    async def run(self) -> None:
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Observe the services now and after every ``tick``, until cancelled."""
+        task_status.started()
         while True:
             self._due = anyio.Event()
-            self._before_look()
+            self._services.udp.look()
             self.observe()
             await self._due.wait()
 
@@ -140,11 +122,11 @@ class Insight:
         if not changes:
             return facts
         judged = self._health
-        self._emit(HealthChanged(judged.overall, judged.online, changes.components))
+        self._emit(HealthChangedEvent(judged.overall, judged.online.value, dict(changes.components)))
         for source in SOURCES:
             if source in changes.components:
                 verdict = judged.components[source].verdict
-                self._emit(SourceChanged(source, verdict.state, verdict.detail, verdict.last_error))
+                self._emit(SourceChangedEvent(source, verdict.state, verdict.detail, verdict.last_error))
         return facts
 
     def health(self) -> Health:
@@ -184,11 +166,11 @@ class Insight:
         """Collect the input of the health check."""
         services, host = self._services, self.host()
         config, profile, dials = services.settings.config, services.profile, services.endpoint.dials
-        udp, tallies = services.endpoint.udp_counters, services.tallies
+        udp, tallies = services.endpoint.udp_counters, services.discovery.tallies
         messages = services.topics.swarm.totals()
-        states, local = services.topics.states(), self._local()
+        states, local = services.topics.states(), services.discovery.local_network
         return Facts(
-            online=services.online(),
+            online=services.local.online(),
             topics=TopicHealth(
                 joined=states[TopicState.JOINED],
                 joining=states[TopicState.JOINING],
@@ -228,10 +210,10 @@ class Insight:
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
         dht, held = services.dht.figures(), services.topics.swarm.held_counters
         up, down, *_ = self._rates.per_s(now, self._flows(), BANDWIDTH_S)
-        lookups = {name: self._lookups(tally, now) for name, tally in services.tallies.items()}
+        lookups = {name: self._lookups(tally, now) for name, tally in services.discovery.tallies.items()}
         return Figures(
             since_ms=self._since_ms,
-            peers_discovered=services.book.discovered,
+            peers_discovered=services.peers.book.discovered,
             dht_queries=dht.queries,
             dns_queries=lookups["dns"].queries,
             connection_attempts=dials.attempts,
@@ -268,9 +250,6 @@ class Insight:
             ),
             limits=self._limits(host.fill),
         )
-
-    def _local(self) -> LocalNetwork | None:
-        return cast("LocalNetwork | None", self._services.discovery.provider("local"))
 
     def _flows(self) -> tuple[int, int, int, int]:
         """Return bytes sent and received, messages received and published."""
@@ -326,9 +305,7 @@ class Insight:
     def _limits(self, of_host: Fill) -> dict[str, Level]:
         services = self._services
         levels = dict(of_host)
-        if local := self._local():
-            levels.update(local.fill())
-        for service in services.bounded:
+        for service in services.context.services:
             levels.update(service.fill())
         return {name: Level(used=used, max=most) for name, (used, most) in sorted(levels.items())}
 

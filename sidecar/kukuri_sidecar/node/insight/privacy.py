@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kukuri_sidecar.net.relay_paths import RelayPaths
 from kukuri_sidecar.node.config.fields import Scheme
-from kukuri_sidecar.node.dht.dht import Dht
-from kukuri_sidecar.node.discovery.discovery import Discovery
 from kukuri_sidecar.node.discovery.publisher import Published
-from kukuri_sidecar.node.reachability.port_mapping import PortMapping
-from kukuri_sidecar.node.rendezvous.rendezvous import OBSERVABLE, Rendezvous
-from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.wire.ids import TopicId
 
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
@@ -29,30 +24,19 @@ class Privacy:
     topics: tuple[tuple[TopicId, tuple[Scheme, ...]], ...]
 
 
-def describe(
-    discovery: Discovery,
-    dht: Dht | None,
-    relays: RelayPaths,
-    mapping: PortMapping,
-    rendezvous: Rendezvous,
-    topics: Topics,
-    *,
-    is_hidden: bool,
-) -> Privacy:
-    """Combine the disclosures of all services. ``is_hidden``: we are in relay-only mode."""
-    published, seen = discovery.disclosed()
-    schemes = rendezvous.disclosed()
-    joined = [topic.topic_id for topic in topics.list(None)]
-    in_use = dict.fromkeys(scheme for topic_id in joined for scheme in schemes.get(topic_id, ()))
+def describe(node: NodeView) -> Privacy:
+    """Combine the disclosures of all services."""
+    published, _ = node.discovery.disclosed()
+    schemes = node.rendezvous.disclosed()
+    joined = [topic.topic_id for topic in node.topics.list(None)]
+    is_hidden = node.context.config.relay.mode == "only"
     observable = [RELAYED_PEERS_SEE if is_hidden else PEERS_SEE]
     if joined:
         observable.append(RELAYED_MEMBERS_SEE if is_hidden else MEMBERS_SEE)
-    observable += [f"{url} sees our IP address and whom we reach through it" for url in relays.urls]
-    observable += mapping.observable
-    if dht:
-        observable += dht.observable
+    for service in node.context.services:
+        observable += service.observable()
     return Privacy(
         published=tuple(published),
-        observable=(*observable, *seen, *(OBSERVABLE[scheme] for scheme in in_use)),
+        observable=tuple(observable),
         topics=tuple((topic_id, schemes.get(topic_id, ())) for topic_id in joined),
     )

@@ -32,7 +32,7 @@ class Admission:
     """Decides on inbound connections of unknown peers. Call ``open`` before the first connection."""
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:
-        self.desk: ProviderRegistry | None = None
+        self.registry: ProviderRegistry | None = None
         self._taken = taken
         self._tasks: TaskGroup | None = None
         self.configure(config)
@@ -53,17 +53,17 @@ class Admission:
         """
         if self._bits and self._taken() >= self._crowded and proof_bits(connection.peer) < self._bits:
             return None
-        if self.desk is None or self._tasks is None or not self.desk.names("admission"):
+        if self.registry is None or self._tasks is None or not self.registry.names("admission"):
             return enter(connection)
         visitor = Visitor(connection)
-        self._tasks.start_soon(self._ask, self.desk, visitor, enter)
+        self._tasks.start_soon(self._ask, self.registry, visitor, enter)
         return visitor
 
-    async def _ask(self, desk: ProviderRegistry, visitor: Visitor, enter: Enter) -> None:
+    async def _ask(self, registry: ProviderRegistry, visitor: Visitor, enter: Enter) -> None:
         connection = visitor.connection
         address = connection.address
         ticket = encode_ticket(EndpointAddr(connection.peer, (address,) if address else (), ()))
-        question = desk.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
+        question = registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
         async with aclosing(question) as answers:
             async for answer in answers:
                 if isinstance(answer.failure, Refused):

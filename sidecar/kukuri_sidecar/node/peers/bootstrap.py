@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import anyio
+from anyio.abc import TaskStatus
 
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import NodeContext, Service
 from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.ticket import parse_peer
 
@@ -15,8 +17,23 @@ def bootstrap_peers(config: Config) -> tuple[PeerHint, ...]:
     return tuple(parse_peer(text) for text in config.bootstrap_peers)
 
 
-def dial(peers: PeerPool, hints: Iterable[PeerHint]) -> None:
-    """Dial the peers and keep them connected, as if the host had asked for each."""
-    for hint in hints:
-        peers.learn(hint, "bootstrap")
-        peers.want(hint.endpoint_id, for_host=True)
+class BootstrapDialer(Service):
+    """Dials the bootstrap peers and keeps them connected, as if the host had asked for each."""
+
+    def __init__(self, context: NodeContext, peers: PeerPool) -> None:
+        self._context = context
+        self._peers = peers
+        self._dialled: tuple[PeerHint, ...] = ()
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Dial the configured peers."""
+        self.configure(self._context.config)
+        task_status.started()
+
+    def configure(self, config: Config) -> None:
+        """Dial the peers that are new in the list."""
+        before, self._dialled = self._dialled, bootstrap_peers(config)
+        for hint in self._dialled:
+            if hint not in before:
+                self._peers.learn(hint, "bootstrap")
+                self._peers.want(hint.endpoint_id, for_host=True)

@@ -37,7 +37,7 @@ class Dial:
         self,
         endpoint_id: EndpointId,
         endpoint: QuicEndpoint,
-        knocks: DialRateLimit,
+        rate_limit: DialRateLimit,
         *,
         prefers_relays: bool = False,
         by_relay: bool = True,
@@ -48,7 +48,7 @@ class Dial:
         self.by_relay = by_relay
         self._endpoint_id = endpoint_id
         self._endpoint = endpoint
-        self._knocks = knocks
+        self._rate_limit = rate_limit
         self._prefers_relays = prefers_relays
         self._tasks: TaskGroup | None = None
         self._sources = 0  # running tasks that may still add an address
@@ -105,7 +105,7 @@ class Dial:
             address = SocketAddr(str(ipaddress.ip_address(host.host)), host.port)
             if address in self._known:
                 return
-            if is_trusted or self._knocks.may(address.host, anyio.current_time()):
+            if is_trusted or self._rate_limit.may(address.host, anyio.current_time()):
                 self._offer_in_turn(address, is_wanted=not self._prefers_relays)
             else:
                 self._has_refused = True

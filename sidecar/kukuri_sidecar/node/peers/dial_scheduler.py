@@ -16,14 +16,13 @@ from kukuri_sidecar.errors import DnsFailure, NoAddresses, SidecarError
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, LossKind, QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.events import PeerState
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
-from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords, drop_forgotten
+from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords, drop_forgotten
 from kukuri_sidecar.node.peers.searches import PeerSearches
-from kukuri_sidecar.node.topics.links import SIMULTANEOUS_S
+from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -46,8 +45,8 @@ class DialScheduler:
         config: Config,
         records: PeerRecords,
         book: AddressBook,
-        knocks: DialRateLimit,
-        room: EvictionPolicy,
+        rate_limit: DialRateLimit,
+        eviction: EvictionPolicy,
         searches: PeerSearches,
         rng: Rng,
         established: Callable[[Connection, str | None], ConnectionUser],
@@ -61,8 +60,8 @@ class DialScheduler:
         self._config = config
         self._records = records
         self._book = book
-        self._knocks = knocks
-        self._room = room
+        self._rate_limit = rate_limit
+        self._eviction = eviction
         self._searches = searches
         self._rng = rng
         self._established = established
@@ -102,7 +101,7 @@ class DialScheduler:
         assert self.endpoint is not None  # noqa: S101
         prefers_relays = self._config.relay.mode == "prefer"
         peer.dial = dial = Dial(
-            endpoint_id, self.endpoint, self._knocks, prefers_relays=prefers_relays, by_relay=by_relay
+            endpoint_id, self.endpoint, self._rate_limit, prefers_relays=prefers_relays, by_relay=by_relay
         )
         before = peer.connections[-1:]
         self._tasks.start_soon(
@@ -173,7 +172,7 @@ class DialScheduler:
         if hosts and not addresses:
             raise DnsFailure("no name of this peer resolves", server=None, reason="unresolved")
         if not self._is_connected(endpoint_id):
-            self._room.make()
+            self._eviction.make()
             await self.endpoint.dial(
                 endpoint_id,
                 list(addresses),
@@ -244,7 +243,7 @@ class DialScheduler:
             if not (hosts or relays or can_search):
                 raise NoAddresses("nothing dialable is known for this peer", source_errors={})
             if not peer.connections:  # else the dial is for another path to a connected peer
-                self._room.make()
+                self._eviction.make()
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             return await dial.run(
                 self._alpn,

@@ -84,7 +84,7 @@ class EvictionPolicy:
         surplus = max(0, len(connected) - config.max_peers)
         evictable = [peer for peer in connected if not self._reputation.opinions.of(peer).pinned]
         for endpoint_id in sorted(evictable, key=value)[:surplus]:
-            self._send_away(endpoint_id)
+            self._expel(endpoint_id)
 
     def entered(self) -> None:
         """Record that another peer is connected."""
@@ -116,7 +116,7 @@ class EvictionPolicy:
         guests = [self._guest(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections]
         leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
         if leaving:
-            self._send_away(leaving)
+            self._expel(leaving)
         return leaving is not None
 
     def _guest(self, endpoint_id: EndpointId) -> EvictionCandidate:
@@ -131,6 +131,6 @@ class EvictionPolicy:
             score=standing.score,
         )
 
-    def _send_away(self, endpoint_id: EndpointId) -> None:
+    def _expel(self, endpoint_id: EndpointId) -> None:
         for connection in list(self._records[endpoint_id].connections):
             connection.close(0, "making room")

@@ -30,10 +30,10 @@ MAX_MIRRORS = 3  # peers asked at once for our address as they see it, and answe
 class HolePuncher:
     """Runs one ``Punching`` per relayed connection and collects our own address as peers see it."""
 
-    def __init__(self, config: Config, knocks: DialRateLimit, timer_queue: TimerQueue) -> None:
+    def __init__(self, config: Config, rate_limit: DialRateLimit, timer_queue: TimerQueue) -> None:
         self.own_addresses: Callable[[], Iterable[SocketAddr]] = tuple
         self.connections: Callable[[], Iterable[Connection]] = tuple
-        self._knocks = knocks
+        self._rate_limit = rate_limit
         self._timer_queue = timer_queue
         self._punchings: dict[Connection, Punching] = {}
         self._mirrors: dict[Connection, None] = {}  # peers that were asked for our address, each once
@@ -122,7 +122,9 @@ class HolePuncher:
     def _allowed(self, message: HolePunchMessage, now: float) -> tuple[SocketAddr, ...]:
         """Return the addresses that may be pinged: rate limited, and no private ones of foreign networks."""
         addresses = worth_a_dial(message.addresses, self.own_addresses())
-        hosts = {host: self._knocks.may(host, now) for host in dict.fromkeys(one.host for one in addresses)}
+        hosts = {
+            host: self._rate_limit.may(host, now) for host in dict.fromkeys(one.host for one in addresses)
+        }
         return tuple(address for address in addresses if hosts[address.host])
 
     # --- our own address as peers see it ------------------------------------------------------------------

@@ -9,9 +9,9 @@ import anyio
 
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection
-from kukuri_sidecar.node.events import PeerState
 from kukuri_sidecar.node.peers.records import PeerRecord
 from kukuri_sidecar.node.peers.reputation import Standing
+from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 

@@ -11,8 +11,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
-from kukuri_sidecar.node.peers.records import PeerRecord, PeerRecords
-from kukuri_sidecar.node.topics.links import SIMULTANEOUS_S
+from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord, PeerRecords
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
@@ -33,7 +32,7 @@ class PathUpgrades:
         config: Config,
         records: PeerRecords,
         book: AddressBook,
-        knocks: DialRateLimit,
+        rate_limit: DialRateLimit,
         punches: HolePuncher,
         rng: Rng,
         dial_directly: Callable[[EndpointId, PeerRecord], object],
@@ -42,7 +41,7 @@ class PathUpgrades:
         self._config = config
         self._records = records
         self._book = book
-        self._knocks = knocks
+        self._rate_limit = rate_limit
         self._punches = punches
         self._dial_directly = dial_directly
         self._rng = rng
@@ -102,7 +101,7 @@ class PathUpgrades:
                 SocketAddr(*host)
                 for host in self._book.hosts(endpoint_id)
                 if is_ip_literal(host)
-                and (self._book.is_vouched_for(endpoint_id, host) or self._knocks.may(host.host, now))
+                and (self._book.is_vouched_for(endpoint_id, host) or self._rate_limit.may(host.host, now))
             )
             self._punches.begin(connection)
         else:

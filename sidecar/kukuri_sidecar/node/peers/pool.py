@@ -18,10 +18,10 @@ from kukuri_sidecar.errors import (
     TransportError,
     UnknownPeer,
 )
-from kukuri_sidecar.net.clock import Instants, WallMs
-from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser, QuicEndpoint
+from kukuri_sidecar.events import PeerStateEvent
+from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.events import Emit, PeerChanged, PeerState
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.admission import Admission
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
@@ -35,10 +35,13 @@ from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecor
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
 from kukuri_sidecar.node.peers.third_party_addresses import worth_learning
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service, Signal
+from kukuri_sidecar.node.states import PeerState
+from kukuri_sidecar.node.transport import Transport
 from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
 from kukuri_sidecar.wire.capabilities import Capability
+from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MAX_SPARE_CONNECTIONS = 3  # simultaneous dials leave one or two; more are an error of the peer
@@ -48,53 +51,46 @@ HEALTHY_AFTER_S = 60.0  # a connection that lived this long resets the backoff
 _log = logging.getLogger(__name__)
 
 
-class PeerPool:
+class PeerPool(Service):
     """All connections by peer. ``run`` runs the dials; call the other methods on the event loop."""
 
     def __init__(
-        self,
-        *,
-        own_id: EndpointId,
-        alpn: str,
-        config: Config,
-        book: AddressBook,
-        timer_queue: TimerQueue,
-        emit: Emit,
-        rng: Rng,
-        wall_ms: WallMs,
+        self, context: NodeContext, transport: Transport, book: AddressBook, providers: ProviderRegistry
     ) -> None:
-        self.own_id = own_id
+        config, rng = context.config, context.rng
+        self.own_id = context.secret.endpoint_id
         self._config = config
-        self._book = book
-        self._emit = emit
-        self._wall_ms = wall_ms
-        self._instants = Instants(wall_ms)
+        self._endpoint = transport.endpoint
+        self.book = book
+        self._emit = context.emit
+        self._wall_ms = context.wall_ms
+        self._instants = Instants(context.wall_ms)
         self._peers: PeerRecords = {}
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
-        self.on_opinion: Callable[[], None] = lambda: None  # after every change of refused or pinned peers
-        self._knocks = DialRateLimit()
-        self._room = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
-        self.admission = Admission(config, lambda: self._room.taken)
-        self._punches = HolePuncher(config, self._knocks, timer_queue)
-        self._ways = PathUpgrades(
+        self.on_opinion: Signal[[]] = Signal()  # after every change of refused or pinned peers
+        self._rate_limit = DialRateLimit()
+        self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
+        self.admission = Admission(config, lambda: self._eviction.taken)
+        self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
+        self._upgrades = PathUpgrades(
             config=config,
             records=self._peers,
             book=book,
-            knocks=self._knocks,
+            rate_limit=self._rate_limit,
             punches=self._punches,
             rng=rng,
-            dial_directly=lambda endpoint_id, peer: self._dials.start(endpoint_id, peer, by_relay=False),
+            dial_directly=self._dial_directly,
         )
         self._searches = PeerSearches(config=config, rng=rng, learn=self.learn)
         self._dials = DialScheduler(
-            own_id=own_id,
-            alpn=alpn,
+            own_id=self.own_id,
+            alpn=GOSSIP_ALPN,
             config=config,
             records=self._peers,
             book=book,
-            knocks=self._knocks,
-            room=self._room,
+            rate_limit=self._rate_limit,
+            eviction=self._eviction,
             searches=self._searches,
             rng=rng,
             established=self._established,
@@ -103,32 +99,42 @@ class PeerPool:
         self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
         self._user_for: Callable[[Connection], ConnectionUser] = _nobody
         self._topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
+        self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
+        self.admission.registry = providers
+        transport.accept = self.accepted
+        transport.connection_moved.connect(self.moved)
+        transport.note_received.connect(self.noted)
 
-    def wire(
+    def serve(
         self,
-        endpoint: QuicEndpoint,
         user_for: Callable[[Connection], ConnectionUser],
         unreachable: Callable[[EndpointId, SidecarError], None],
         topics_of: Callable[[EndpointId], tuple[TopicId, ...]],
-        finder: Finder | None = None,
-        own_addresses: Callable[[], Iterable[SocketAddr]] | None = None,
-        explain: Callable[[SidecarError], SidecarError] = lambda error: error,
     ) -> None:
-        """Connect the pool to the services that need it; call this before ``run``.
+        """Register the service that uses the connections; call this before ``run``.
 
-        ``user_for`` returns the user of a new connection, ``unreachable`` is told of failed dials, ``finder``
-        finds peers by id. ``own_addresses`` shows which private addresses of others are in our networks.
-        ``explain`` replaces the error of a failed dial by its cause.
+        ``user_for`` returns the user of a new connection, ``unreachable`` is told of failed dials.
         """
-        self._ways.endpoint = self._dials.endpoint = endpoint
-        self._own_addresses = own_addresses
-        if own_addresses:
-            self._punches.own_addresses = own_addresses
-            self._punches.connections = lambda: endpoint.connections
-        self._searches.finder = finder
         self._user_for, self._dials.unreachable = user_for, unreachable
-        self._dials.explain = explain
-        self._topics_of = self._room.topics_of = topics_of
+        self._topics_of = self._eviction.topics_of = topics_of
+
+    def dial_with(
+        self,
+        finder: Finder | None,
+        own_addresses: Callable[[], Iterable[SocketAddr]] | None = None,
+        explain: Callable[[SidecarError], SidecarError] | None = None,
+    ) -> None:
+        """Let dials use services that are built after the pool; call this before ``run``.
+
+        ``finder`` finds peers by id. ``own_addresses`` shows which private addresses of others are in our
+        networks. ``explain`` replaces the error of a failed dial by its cause.
+        """
+        self._searches.finder = finder
+        if own_addresses:
+            self._own_addresses = self._punches.own_addresses = own_addresses
+            self._punches.connections = lambda: self._endpoint.connections
+        if explain:
+            self._dials.explain = explain
 
     @property
     def opinions(self) -> Opinions:
@@ -142,8 +148,8 @@ class PeerPool:
             self._dials,
             self._searches,
             self._punches,
-            self._ways,
-            self._room,
+            self._upgrades,
+            self._eviction,
             self.admission,
         ):
             part.configure(config)
@@ -153,10 +159,10 @@ class PeerPool:
         async with anyio.create_task_group() as tasks:
             self._dials.open(tasks)
             self.admission.open(tasks)
-            tasks.start_soon(self._ways.run)
+            tasks.start_soon(self._upgrades.run)
             task_status.started()
             try:
-                await self._room.run()
+                await self._eviction.run()
             finally:  # connections that close later may still ask for a dial
                 self._dials.close()
 
@@ -234,7 +240,7 @@ class PeerPool:
 
     def knows(self, endpoint_id: EndpointId) -> bool:
         """Return whether we ever dealt with the peer, have an address of it, or a setting for it."""
-        return endpoint_id in self._peers or endpoint_id in self._book or endpoint_id in self.opinions
+        return endpoint_id in self._peers or endpoint_id in self.book or endpoint_id in self.opinions
 
     def learn(self, hint: PeerHint, origin: str) -> bool:
         """Store addresses and relays of a peer; return whether one of them was unknown.
@@ -245,31 +251,30 @@ class PeerPool:
             return False
         own = self._own_addresses() if self._own_addresses else None
         hosts, relays = worth_learning(hint, origin, own, self._config.relay.urls)
-        before = self._book.hosts(hint.endpoint_id)
-        relays_before = self._book.relays(hint.endpoint_id)
-        self._book.learn(hint.endpoint_id, hosts, origin, relays)
-        fresh = [host for host in self._book.hosts(hint.endpoint_id) if host not in before]
-        fresh_relays = [url for url in self._book.relays(hint.endpoint_id) if url not in relays_before]
+        before = self.book.hosts(hint.endpoint_id)
+        relays_before = self.book.relays(hint.endpoint_id)
+        self.book.learn(hint.endpoint_id, hosts, origin, relays)
+        fresh = [host for host in self.book.hosts(hint.endpoint_id) if host not in before]
+        fresh_relays = [url for url in self.book.relays(hint.endpoint_id) if url not in relays_before]
         peer = self._peers.get(hint.endpoint_id)
         if (fresh or fresh_relays) and peer:
             peer.retry_at = -inf
             if dial := peer.dial:
                 for host in fresh if self._config.relay.mode != "only" else ():
-                    dial.add(host, is_trusted=self._book.is_vouched_for(hint.endpoint_id, host))
+                    dial.add(host, is_trusted=self.book.is_vouched_for(hint.endpoint_id, host))
                 dial.add_relays(fresh_relays)
             if peer.connections:
-                self._ways.look(hint.endpoint_id, peer, at_once=True)
+                self._upgrades.look(hint.endpoint_id, peer, at_once=True)
         return bool(fresh or fresh_relays)
 
-    def network_changed(self, *, lost_address: bool = False) -> None:
-        """Keep the connections alive after a network change, and dial peers that cannot follow us."""
-        self._dials.network_changed(lost_address=lost_address)
-        self._punches.network_changed()
-
-    def udp_returned(self) -> None:
-        """Reset every backoff and look for better paths, because UDP works again."""
-        self._dials.network_changed(lost_address=False)
-        self._ways.look_at_all()
+    def network_changed(self, change: NetworkChange) -> None:
+        """Keep the connections alive, dial peers that cannot follow us, and look for better paths."""
+        if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
+            self._dials.network_changed(lost_address=NetworkChange.INTERFACE_LOST in change)
+            self._punches.network_changed()
+        if NetworkChange.UDP_RETURNED in change:
+            self._dials.network_changed(lost_address=False)
+            self._upgrades.look_at_all()
 
     # --- for the host ----------------------------------------------------------------------------------
 
@@ -297,7 +302,7 @@ class PeerPool:
                 if dial.is_given_up:
                     raise Cancelled("disconnected meanwhile")
                 if waiting.cancelled_caught or peer.last_error is None:
-                    tried = [*map(str, self._book.hosts(endpoint_id)), *self._book.relays(endpoint_id)]
+                    tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
                     raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
                 raise copy(peer.last_error)  # a raised exception keeps its stack frames alive
         connection = peer.connections[-1]
@@ -337,18 +342,21 @@ class PeerPool:
         self.opinions.set(endpoint_id, opinion)
         self.on_opinion()
         if opinion.blocked:
-            self._send_away(endpoint_id, "disconnected by the application")
+            self._expel(endpoint_id, "disconnected by the application")
 
     def pardon(self, endpoint_id: EndpointId) -> None:
         """Lift the peer's ban, if any, and clear the faults that led to it."""
         self.reputation.conduct.pardon(endpoint_id)
         self.on_opinion()
 
+    def _dial_directly(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+        self._dials.start(endpoint_id, peer, by_relay=False)
+
     def _banned(self, endpoint_id: EndpointId) -> None:
-        self._send_away(endpoint_id, "banned")
+        self._expel(endpoint_id, "banned")
         self.on_opinion()
 
-    def _send_away(self, endpoint_id: EndpointId, why: str) -> None:
+    def _expel(self, endpoint_id: EndpointId, why: str) -> None:
         self.give_up(endpoint_id)
         peer = self._peers.get(endpoint_id)
         for connection in list(peer.connections) if peer else ():
@@ -369,7 +377,7 @@ class PeerPool:
         for connection in connections:
             connection.close(0, "disconnected by the application")
         if forget:
-            self._book.forget(endpoint_id)
+            self.book.forget(endpoint_id)
             if peer:
                 peer.is_forgotten = True
                 drop_forgotten(self._peers, endpoint_id, peer)
@@ -377,13 +385,13 @@ class PeerPool:
 
     def list(self) -> Sequence[PeerInfo]:
         """Return every peer that was dialled, is connected, has a setting or was named by some source."""
-        known = dict.fromkeys([*self._peers, *self._book.known(), *self.opinions.all()])
+        known = dict.fromkeys([*self._peers, *self.book.known(), *self.opinions.all()])
         return [
             describe(
                 endpoint_id,
                 self._peers.get(endpoint_id) or PeerRecord(),
                 self.reputation.of(endpoint_id),
-                origins=self._book.origins(endpoint_id),
+                origins=self.book.origins(endpoint_id),
                 topics=self._topics_of(endpoint_id),
                 instants=self._instants,
             )
@@ -393,7 +401,7 @@ class PeerPool:
     @property
     def connected(self) -> int:
         """Number of peers with a live connection."""
-        return self._room.taken
+        return self._eviction.taken
 
     def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:
         """Return how many of the peers were dialled or have dialled us, and how many are connected."""
@@ -414,7 +422,9 @@ class PeerPool:
             **self._dials.fill(),
             "spare_connections": (max(0, spares), MAX_SPARE_CONNECTIONS),
             "peer_records": (len(self._peers), MAX_RECORDS),
-            **self._knocks.fill(),
+            **self._rate_limit.fill(),
+            **self.reputation.fill(),
+            **self.book.fill(),
         }
 
     @property
@@ -447,9 +457,9 @@ class PeerPool:
         peer = record_of(self._peers, endpoint_id)
         address = connection.address
         if origin:
-            self._book.learn(endpoint_id, [address] if address else [], origin)
+            self.book.learn(endpoint_id, [address] if address else [], origin)
         if address:
-            self._book.prove(endpoint_id, address, self._wall_ms())
+            self.book.prove(endpoint_id, address, self._wall_ms())
         if connection.inbound:
             self._dials.came_to_us(endpoint_id, peer)
         first = not peer.connections
@@ -460,13 +470,13 @@ class PeerPool:
         peer.is_forgotten = False
         for spare in peer.connections[: -1 - MAX_SPARE_CONNECTIONS]:
             spare.close(0, "superseded")
-        self._ways.established(connection)
+        self._upgrades.established(connection)
         if first:
             self.reputation.conduct.connected(endpoint_id, anyio.current_time())
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
-            self._room.entered()
+            self._eviction.entered()
         else:
             self._tell_path(endpoint_id, peer)
         return self._user_for(connection)
@@ -494,7 +504,7 @@ class PeerPool:
         if peer is None or connection not in peer.connections:
             return
         if address := connection.address:
-            self._book.prove(connection.peer, address, self._wall_ms())
+            self.book.prove(connection.peer, address, self._wall_ms())
             self._punches.end(connection)
         self._tell_path(connection.peer, peer)
 
@@ -519,7 +529,7 @@ class PeerPool:
         _log.debug("%s is %s: %s", endpoint_id.short(), state, reason)
         path = connection.path if connection else None
         rtt = rtt_ms(connection) if connection else None
-        self._emit(PeerChanged(endpoint_id, state, path, rtt, reason))
+        self._emit(PeerStateEvent(endpoint_id.hex(), state.value, path, rtt, reason))
 
 
 class _Ended:

@@ -12,6 +12,7 @@ from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
+SIMULTANEOUS_S = 5.0  # the handshake timeout: simultaneous dials end within it
 MAX_RECORDS = 1024  # peers with a stored backoff or error
 
 

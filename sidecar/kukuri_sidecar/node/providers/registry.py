@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 import anyio
+from msgspec.structs import replace
 
+from kukuri_sidecar.common_types import ProviderKind
 from kukuri_sidecar.errors import DialTimeout, InvalidParams, InvalidPeer, LimitReached, Offline, SidecarError
+from kukuri_sidecar.events import ProviderRequestEvent
 from kukuri_sidecar.net.clock import whole_ms
-from kukuri_sidecar.node.events import ProviderAsked, ProviderKind
+from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -20,7 +23,7 @@ MAX_ITEMS = 64  # per answer; as many as `topic.join` takes for bootstrap
 MAX_ANSWERS = 64  # per question
 PATIENCE_S = 10.0  # the default timeout of `discovery.resolve`
 
-Ask = Callable[[ProviderAsked], bool]
+Ask = Callable[[ProviderRequestEvent], bool]
 """Passes a question on without waiting; returns False when nothing listens for it."""
 
 
@@ -51,13 +54,13 @@ class _Round:
 
 @dataclass(slots=True)
 class _Question:
-    asked: ProviderAsked
+    asked: ProviderRequestEvent
     until: float
     round: _Round
     answers: int = 0
 
 
-class ProviderRegistry:
+class ProviderRegistry(Service):
     """Registered providers and open questions. All methods must be called on the event loop.
 
     When a provider is added, removed or changes its kinds, ``on_change`` is called and ``next_change`` is
@@ -65,7 +68,7 @@ class ProviderRegistry:
     """
 
     def __init__(self) -> None:
-        self.on_change: Callable[[], None] = lambda: None
+        self.on_change: Signal[[]] = Signal()
         self.next_change = anyio.Event()
         self._providers: dict[str, _Provider] = {}
         self._questions: dict[int, _Question] = {}
@@ -86,7 +89,7 @@ class ProviderRegistry:
 
     def register(
         self, name: str, kinds: Collection[ProviderKind], ask: Ask
-    ) -> tuple[ProviderAsked, ...] | None:
+    ) -> tuple[ProviderRequestEvent, ...] | None:
         """Add a provider, or replace the one of the same name.
 
         Returns None for a new provider. For a replacement it returns the open questions of the predecessor,
@@ -101,7 +104,8 @@ class ProviderRegistry:
         owed = []
         for question in self._of(name):
             if question.asked.kind in kinds:
-                owed.append(replace(question.asked, timeout_s=question.until - anyio.current_time()))
+                left_ms = round(1000 * (question.until - anyio.current_time()))
+                owed.append(replace(question.asked, timeout_ms=left_ms))
             else:
                 self._end(question, _nobody(name))
         self._has_changed()
@@ -113,7 +117,7 @@ class ProviderRegistry:
         self._last_id = other._last_id
         self._has_changed()
 
-    def repeat(self, owed: Iterable[ProviderAsked]) -> None:
+    def repeat(self, owed: Iterable[ProviderRequestEvent]) -> None:
         """Ask a replacement its predecessor's open questions under the same ids; works outside of tasks."""
         for asked in owed:
             question, provider = self._questions.get(asked.request_id), self._providers.get(asked.provider)
@@ -151,7 +155,7 @@ class ProviderRegistry:
             return False
         asked = question.asked
         for index, hint in enumerate(items):
-            if asked.kind == "resolve" and hint.endpoint_id != asked.endpoint_id:
+            if asked.kind == "resolve" and hint.endpoint_id.hex() != asked.endpoint_id:
                 raise _invalid(index, "endpoint_id", "another endpoint than the one asked for")
             if not all(map(is_ip_literal, hint.hosts)):
                 raise _invalid(index, "address", "an IP address is expected, no name")
@@ -188,7 +192,15 @@ class ProviderRegistry:
         try:
             for name in self.names(kind):
                 self._last_id += 1
-                asked = ProviderAsked(self._last_id, name, kind, endpoint_id, topic_id, ticket, patience_s)
+                asked = ProviderRequestEvent(
+                    request_id=self._last_id,
+                    provider=name,
+                    kind=kind,
+                    endpoint_id=endpoint_id.hex(),
+                    topic_id=topic_id.hex() if topic_id else None,
+                    ticket=ticket,
+                    timeout_ms=round(1000 * patience_s),
+                )
                 question = _Question(asked, until, current)
                 questions.append(question)
                 self._begin(question)

@@ -2,34 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import RelayUnavailable
-from kukuri_sidecar.net.relay_paths import RelayPaths
-from kukuri_sidecar.node.insight.health import RelayFacts
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import home_relays
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.states import RelayFacts
+from kukuri_sidecar.node.transport import Transport
 
 MEASURE_S = 1.0  # how long we wait for faster relays after the first one has answered
 PATIENCE_S = 3.0  # a restarting relay is back by then, so that no published record has to change
 
 
-class HomeRelay:
-    """Chooses the home relay. ``url`` is None while no relay serves us; ``changed`` reports a new value."""
+class HomeRelay(Service):
+    """Chooses the home relay. ``url`` is None while no relay serves us."""
 
-    def __init__(self, paths: RelayPaths, changed: Callable[[], None]) -> None:
+    def __init__(self, context: NodeContext, transport: Transport) -> None:
         self.url: str | None = None
-        self._paths = paths
-        self._changed = changed
-        self._urls: Sequence[str] = ()
+        self._paths = transport.relays
+        self._changed = context.check_addresses
+        self._urls = tuple(home_relays(context.config))
         self._news = anyio.Event()
         self._is_asked = False  # a new choice was requested
+        transport.relay_changed.connect(self.tell)
 
-    def configure(self, urls: Sequence[str]) -> None:
-        """Choose among these relays from now on; an empty list means no home relay."""
-        if list(urls) != list(self._urls):
-            self._urls = tuple(urls)
+    def configure(self, config: Config) -> None:
+        """Choose among the configured relays from now on; an empty list means no home relay."""
+        if (urls := tuple(home_relays(config))) != self._urls:
+            self._urls = urls
+            self.choose_anew()
+
+    def network_changed(self, change: NetworkChange) -> None:
+        """Choose again in another network, where another relay may be nearer."""
+        if NetworkChange.MOVED in change:
             self.choose_anew()
 
     def choose_anew(self) -> None:

@@ -2,65 +2,101 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Literal
 
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar import __version__
+from kukuri_sidecar.common_types import API_VERSION, Address, AddressSource
+from kukuri_sidecar.events import NodeChangedEvent
+from kukuri_sidecar.net.interfaces import local_addresses
+from kukuri_sidecar.net.network_watch import Change, watch
 from kukuri_sidecar.net.quic import QuicEndpoint
-from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.provider import Policy, select
-from kukuri_sidecar.node.events import NodeInfo, Online
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
 from kukuri_sidecar.node.reachability.own_addresses import nat, online, own_addresses
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import EndpointAddr, HostPort, SocketAddr
+from kukuri_sidecar.wire.capabilities import OURS, encode_capabilities
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.peer_data import encode_peer_data
 from kukuri_sidecar.wire.ticket import encode_ticket
 
 
-class LocalEndpoint:
-    """Our current addresses and relay. ``interfaces``: the addresses last seen on the network interfaces."""
+class LocalEndpoint(Service):
+    """Knows our current addresses and relay, and tells the services and the host when they change."""
 
-    def __init__(
-        self, own_id: EndpointId, settings: Settings, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay
-    ) -> None:
-        self.interfaces: Sequence[str] = ()
-        self.mapped: Callable[[], SocketAddr | None] = lambda: None  # our port as mapped by the router
-        self.is_udp_blocked: Callable[[], bool] = lambda: False
-        self._own_id = own_id
-        self._settings = settings
+    def __init__(self, context: NodeContext, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay) -> None:
+        self.mapped: SocketAddr | None = None  # set by ``PortMapping``
+        self.is_udp_blocked = False  # set by ``UdpMonitor``
+        self._context = context
+        self._own_id = context.secret.endpoint_id
         self._endpoint = endpoint
         self._dht = dht
         self._home = home
+        self._interfaces: Sequence[str] = ()
+        self._reported: NodeChangedEvent | None = None
+        context.check_addresses.connect(self.check)
 
-    def info(self) -> NodeInfo:
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Watch the machine's interfaces and routes until cancelled."""
+        self.check()
+        task_status.started()
+        await watch(self.check, self._context.wall_ms)
+
+    def configure(self, config: Config) -> None:
+        """Report the addresses that result from the new configuration."""
+        self.check()
+
+    def check(self, cause: Change = Change.ADDRESSES) -> None:
+        """Compare addresses and relay with the last call, and report what differs."""
+        before, self._interfaces = self._interfaces, local_addresses()
+        change = NetworkChange(0)
+        if self._interfaces != before or cause is not Change.ADDRESSES:
+            change |= NetworkChange.MOVED
+            self.is_udp_blocked = False  # that was observed in the old network
+        if not set(before) <= set(self._interfaces):
+            change |= NetworkChange.INTERFACE_LOST
+        status = self.status()
+        if self._reported and status.addresses != self._reported.addresses:
+            change |= NetworkChange.ADDRESSES
+        if self._reported and status.relay_url != self._reported.relay_url:
+            change |= NetworkChange.HOME_RELAY
+        if self._reported and change:
+            self._context.network_changed(change)
+        if status != self._reported:
+            self._reported = status
+            self._context.emit(status)
+
+    def status(self) -> NodeChangedEvent:
         """Return identity, addresses and online state."""
-        config = self._settings.config
-        addresses: tuple[tuple[SocketAddr, str], ...] = ()
-        if config.relay.mode != "only":
-            advertised, seen = config.net.advertise, self._dht.public_addresses
-            bound = self._endpoint.bound
-            addresses = own_addresses(bound, self.interfaces, advertised, seen, self.mapped())
-        return NodeInfo(
-            endpoint_id=self._own_id,
-            online=self.online(),
-            is_udp_blocked=self.is_udp_blocked(),
-            bound=tuple(self._endpoint.bound),
-            addresses=addresses,
+        return NodeChangedEvent(
+            endpoint_id=self._own_id.hex(),
+            online=self.online().value,
+            udp_blocked=self.is_udp_blocked,
+            bound=[str(address) for address in self._endpoint.bound],
+            addresses=[Address(str(address), source) for address, source in self._addresses_with_sources()],
             relay_url=self._home.url,
-            nat=nat(self.interfaces, self._dht.public_ports),
-            alpns=(GOSSIP_ALPN,),
+            nat=nat(self._interfaces, self._dht.public_ports),
+            alpns=[GOSSIP_ALPN],
+            version=__version__,
+            api_version=API_VERSION,
         )
 
     def online(self) -> Online:
         """Return how far our packets are known to get."""
         connected = [connection.address for connection in self._endpoint.connections]
-        return online(self.interfaces, connected, self._home.url)
+        return online(self._interfaces, connected, self._home.url)
 
     def addresses(self) -> tuple[SocketAddr, ...]:
         """Return the addresses at which we can be dialled without a relay."""
-        return tuple(address for address, _ in self.info().addresses)
+        return tuple(address for address, _ in self._addresses_with_sources())
 
     def port(self) -> int:
         """Return the port of the first socket; 0 when only relays are used."""
@@ -70,17 +106,28 @@ class LocalEndpoint:
         """Return what a published record may contain under ``policy``."""
         return select(policy, self.addresses(), [self._home.url] if self._home.url else ())
 
+    def peer_data(self) -> bytes:
+        """Return what gossip tells other members: our addresses and, if allowed, our capabilities."""
+        extension = encode_capabilities(OURS) if self._context.config.gossip.announce_capabilities else b""
+        return encode_peer_data(self._home.url, self.addresses(), extension)
+
     def ticket(
         self, kind: Literal["iroh", "address"], include: Literal["all", "direct", "relay"]
     ) -> tuple[str | None, str | None]:
         """Return (ticket, None), or (None, reason) when no dialable address of the wanted kind is known."""
-        info = self.info()
-        direct = [] if include == "relay" else [address for address, _ in info.addresses]
-        relays = [info.relay_url] if info.relay_url and include != "direct" else []
+        direct = () if include == "relay" else self.addresses()
+        relays = [self._home.url] if self._home.url and include != "direct" else []
         if kind == "address":
             if not direct:
                 return None, "no address is known"
             return f"{self._own_id.hex()}@{HostPort(*direct[0])}", None
         if not (direct or relays):
             return None, "no relay is in use" if include == "relay" else "no address is known"
-        return encode_ticket(EndpointAddr(self._own_id, tuple(direct), tuple(relays))), None
+        return encode_ticket(EndpointAddr(self._own_id, direct, tuple(relays))), None
+
+    def _addresses_with_sources(self) -> Sequence[tuple[SocketAddr, AddressSource]]:
+        config = self._context.config
+        if config.relay.mode == "only":
+            return ()
+        advertised, seen = config.net.advertise, self._dht.public_addresses
+        return own_addresses(self._endpoint.bound, self._interfaces, advertised, seen, self.mapped)

@@ -7,8 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Literal
 
+from kukuri_sidecar.common_types import AddressSource
 from kukuri_sidecar.node.discovery.provider import allowed_relay_urls
-from kukuri_sidecar.node.events import Online
+from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import SocketAddr
 
 MAX_OWN_ADDRESSES = 8  # in records and peer data; more would only slow down peers that dial us
@@ -20,7 +21,7 @@ def own_addresses(
     advertised: Iterable[str],
     seen_by_dht: Iterable[SocketAddr] = (),
     mapped: SocketAddr | None = None,
-) -> tuple[tuple[SocketAddr, str], ...]:
+) -> tuple[tuple[SocketAddr, AddressSource], ...]:
     """Return the addresses at which we may be reachable, as (address, source) pairs.
 
     Sources are ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (as DHT
@@ -28,7 +29,7 @@ def own_addresses(
     family; a machine without any address is still reachable on loopback. When there are too many addresses,
     each family keeps some.
     """
-    found = {SocketAddr.parse(text): "advertised" for text in advertised}
+    found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
     if mapped:
         found.setdefault(mapped, "port_mapping")
     for address in seen_by_dht:
@@ -45,7 +46,8 @@ def own_addresses(
     room = max(0, MAX_OWN_ADDRESSES - len(found))
     kept = v4[: max(room - len(v6), (room + 1) // 2)]
     kept += v6[: room - len(kept)]
-    found |= dict.fromkeys(kept, "interface")
+    for address in kept:
+        found[address] = "interface"
     return tuple(found.items())[:MAX_OWN_ADDRESSES]
 
 

@@ -10,14 +10,17 @@ from __future__ import annotations
 import ipaddress
 import logging
 import socket
-from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 import anyio
+from anyio.abc import TaskStatus
 
 from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.gateway import find_gateway
-from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.addr import SocketAddr
 
 LEASE_S = 600  # a killed process leaves its port mapped for so long; leases of iroh last 2 h
@@ -29,51 +32,41 @@ REMOVE_S = 0.5  # time to release a UPnP lease, because the whole process has to
 _log = logging.getLogger(__name__)
 
 
-class PortMapping:
-    """Maps our port while ``run`` runs. ``external`` is our address at the router, None if there is none."""
+class PortMapping(Service):
+    """Keeps our port mapped, and sets ``LocalEndpoint.mapped`` to our address at the router."""
 
-    def __init__(
-        self,
-        bound: Callable[[], Iterable[SocketAddr]],
-        rng: Rng,
-        changed: Callable[[], None],
-        *,
-        is_on: bool,
-        lease_s: int = LEASE_S,
-    ) -> None:
-        """``bound`` returns the addresses of our sockets; ``changed`` is called when ``external`` changes."""
-        self.external: SocketAddr | None = None
-        self.is_on = is_on
-        self._bound = bound
-        self._rng = rng
-        self._changed = changed
-        self._lease_s = lease_s
-        self._is_asking = False
+    def __init__(self, context: NodeContext, endpoint: QuicEndpoint, local: LocalEndpoint) -> None:
+        self.is_on = context.config.net.port_mapping
+        self._endpoint = endpoint
+        self._local = local
+        self._rng = context.rng
+        self._is_asking = self._is_stopping = False
         self._news = anyio.Event()
 
-    def configure(self, *, is_on: bool) -> None:
+    def configure(self, config: Config) -> None:
         """Switch the mapping on or off; the lease is released when it is off."""
-        if is_on is not self.is_on:
-            self.is_on = is_on
-            self.begin_anew()
+        if config.net.port_mapping is not self.is_on:
+            self.is_on = config.net.port_mapping
+            self._news.set()
 
-    def begin_anew(self) -> None:
-        """Map the port again, because the router or our port may have changed."""
+    def network_changed(self, change: NetworkChange) -> None:
+        """Map the port again when the router or our port may have changed."""
+        if change & (NetworkChange.MOVED | NetworkChange.REBOUND):
+            self._news.set()
+
+    async def stop(self, deadline: float) -> None:
+        """Begin to release the port, which goes on while the other services stop."""
+        self.is_on, self._is_stopping = False, True
         self._news.set()
 
-    def close(self) -> None:
-        """Release the port and map none from now on."""
-        self._changed = lambda: None
-        self.configure(is_on=False)
-
-    @property
     def observable(self) -> tuple[str, ...]:
-        """What others can observe of this service, for ``privacy.describe``."""
+        """Say what the router and the local network see."""
         text = "our router hears which UDP port we use, and the local network that we look for such a router"
         return (text,) if self._is_asking else ()
 
-    async def run(self) -> None:
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Keep the port mapped until cancelled."""
+        task_status.started()
         while True:
             self._news = anyio.Event()
             way = self._way() if self.is_on else None
@@ -87,7 +80,7 @@ class PortMapping:
 
     def _way(self) -> tuple[str, str, int] | None:
         """Return the router, our address towards it and the port to map; None when there is no need."""
-        ports = {address.host: address.port for address in self._bound() if not address.is_ipv6}
+        ports = {address.host: address.port for address in self._endpoint.bound if not address.is_ipv6}
         if all(ipaddress.ip_address(host).is_loopback for host in ports):
             return None
         gateway, own = find_gateway() or ("", "")
@@ -109,7 +102,7 @@ class PortMapping:
         from kukuri_sidecar.proto.port_lease import LeaseEnded, PortLease
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 
-        lease, was_open = PortLease(own, port, self._lease_s, self._rng), False
+        lease, was_open = PortLease(own, port, LEASE_S, self._rng), False
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             udp.setblocking(False)
             try:
@@ -144,10 +137,10 @@ class PortMapping:
         try:
             router = await UpnpRouter.find(own, gateway)
             while True:
-                external = await router.open(port, self._lease_s, outer or port)
+                external = await router.open(port, LEASE_S, outer or port)
                 outer = external.port
                 self._tell(external, "UPnP")
-                await anyio.sleep(self._lease_s / 2)
+                await anyio.sleep(LEASE_S / 2)
         except RouterRefuses as exc:
             _log.debug("no port by UPnP: %s", exc)
         finally:
@@ -158,8 +151,8 @@ class PortMapping:
         return outer is not None
 
     def _tell(self, external: SocketAddr | None, how: str = "") -> None:
-        if external != self.external:
-            self.external = external
+        if external != self._local.mapped and not self._is_stopping:
+            self._local.mapped = external
             if external:
                 _log.info("the router lets others in (%s)", how)
-            self._changed()
+            self._local.check()

@@ -10,9 +10,11 @@ import logging
 from collections.abc import Awaitable, Callable
 
 import anyio
+from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.proto.core import Rng
 
 SPREAD = 0.25  # random part of the interval, either way: the time of the change must not identify us
@@ -21,7 +23,7 @@ HOUR_S = 3600.0
 _log = logging.getLogger(__name__)
 
 
-class PortRotation:
+class PortRotation(Service):
     """Calls ``change_port`` every ``net.port_hours`` hours."""
 
     def __init__(self, config: Config, rng: Rng, change_port: Callable[[], Awaitable[None]]) -> None:
@@ -36,8 +38,9 @@ class PortRotation:
             self._hours = config.net.port_hours
             self._has_changed.set()
 
-    async def run(self) -> None:
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Change the port periodically until cancelled."""
+        task_status.started()
         while True:
             self._has_changed = anyio.Event()
             spread = 1 - SPREAD + 2 * SPREAD * self._rng.random()

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import Flag, auto
 from math import inf
 
-from kukuri_sidecar.node.events import Udp
+from kukuri_sidecar.node.states import Udp
 
 DOUBT_S = 0.9  # on a good network every answer has arrived by then
 SILENCE_S = 2.4  # on a bad network every answer has arrived by then; the verdict takes at most 4 s

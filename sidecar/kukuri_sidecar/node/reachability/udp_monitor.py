@@ -2,54 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
 
 import anyio
+from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DialTimeout, SidecarError, UdpBlocked
-from kukuri_sidecar.net.quic import QuicEndpoint
-from kukuri_sidecar.net.relay_paths import RelayPaths
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.discovery import Discovery
-from kukuri_sidecar.node.events import Udp
+from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.reachability.udp_block_detector import LOOK_S, Seen, UdpBlockDetector, Wish
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.tally import Tally
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.states import Udp
+from kukuri_sidecar.node.transport import Transport
 
 LATE_S = 1.0  # a connected peer that has acknowledged nothing for so long is silent
 ASK_S = 5.0  # timeout of the request over TCP
 
 
-class UdpMonitor:
-    """Feeds a ``UdpBlockDetector`` and sends its probes. Call ``look`` about once a second.
-
-    ``changed`` is called when the verdict changes, ``returned`` when UDP works again after it was blocked.
-    """
+class UdpMonitor(Service):
+    """Feeds a ``UdpBlockDetector``, sends its probes and reports its verdict. Call ``look`` once a second."""
 
     def __init__(
-        self,
-        *,
-        own_id: EndpointId,
-        endpoint: QuicEndpoint,
-        dht: Dht,
-        relays: RelayPaths,
-        discovery: Discovery,
-        tallies: Mapping[str, Tally],
-        timer_queue: TimerQueue,
-        changed: Callable[[], None],
-        returned: Callable[[], None],
+        self, context: NodeContext, transport: Transport, dht: Dht, local: LocalEndpoint, discovery: Discovery
     ) -> None:
-        self._own_id = own_id
-        self._endpoint = endpoint
+        self._context = context
+        self._own_id = context.secret.endpoint_id
+        self._endpoint = transport.endpoint
+        self._relays = transport.relays
         self._dht = dht
-        self._relays = relays
+        self._local = local
         self._discovery = discovery
-        self._tallies = tallies
-        self._timer_queue = timer_queue
-        self._changed = changed
-        self._returned = returned
+        self._tallies = discovery.tallies
         self._verdict: UdpBlockDetector | None = None  # None before the first look
         self._was_blocked = False  # UDP was blocked and has not worked since
         self._wants_answer = anyio.Event()
@@ -69,8 +53,10 @@ class UdpMonitor:
         """Return whether this machine itself blocks UDP."""
         return self._verdict is not None and self._verdict.is_local
 
-    def network_changed(self) -> None:
-        """Reset the verdict, because it was about another network."""
+    def network_changed(self, change: NetworkChange) -> None:
+        """Reset the verdict in another network."""
+        if NetworkChange.MOVED not in change:
+            return
         self._was_blocked = False
         if self._verdict:
             self._verdict.restart(anyio.current_time())
@@ -92,18 +78,20 @@ class UdpMonitor:
         if Wish.ASK_SERVER in wish:
             self._wants_answer.set()
         if verdict.is_in_doubt:
-            self._timer_queue.set(self, now + LOOK_S, self.look)
+            self._context.timer_queue.set(self, now + LOOK_S, self.look)
         if verdict.udp is before:
             return
-        self._changed()
+        self._local.is_udp_blocked = self.is_blocked
+        self._local.check()
         if verdict.udp is Udp.BLOCKED:
             self._was_blocked = True
         elif verdict.udp is Udp.WORKS and self._was_blocked:
             self._was_blocked = False
-            self._returned()
+            self._context.network_changed(NetworkChange.UDP_RETURNED)
 
-    async def run(self) -> None:
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Send the requests over TCP that the detector asks for, until cancelled."""
+        task_status.started()
         while True:
             await self._wants_answer.wait()
             self._wants_answer = anyio.Event()

@@ -13,7 +13,7 @@ from typing import Protocol, TypeAlias
 import anyio
 
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.events import CandidateFound, Emit
+from kukuri_sidecar.events import Emit, PeerFoundEvent
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.proto.dht.subnets import is_local
@@ -30,7 +30,7 @@ MAX_WAITING = 64  # further ones are dropped, and the next lookup finds them aga
 PARALLEL_DIALS = 4  # per topic; the pool has a limit over all topics
 
 
-class CandidateDialer(Protocol):
+class CandidateListener(Protocol):
     """What rendezvous tells the topic service and asks it."""
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
@@ -43,14 +43,14 @@ class CandidateDialer(Protocol):
         """Handle a peer that was asked on a guess and has had enough time to join."""
 
 
-class Meet:
+class CandidateDialer:
     """Tries the candidates of one topic, ``PARALLEL_DIALS`` at once and each candidate only at intervals."""
 
     def __init__(
         self,
         topic_id: TopicId,
         peers: PeerPool,
-        topics: CandidateDialer,
+        topics: CandidateListener,
         own_addresses: Callable[[], tuple[SocketAddr, ...]],
         emit: Emit,
         counters: RendezvousCounters,
@@ -72,16 +72,27 @@ class Meet:
             async for candidate in candidates:
                 if not self._is_worth_a_try(candidate):
                     continue
-                self._counters.candidates += 1
+                self._report(candidate)
                 if isinstance(candidate, EndpointId):
-                    self._emit(CandidateFound(self._topic_id, endpoint_id=candidate))
                     self._meet(candidate)
                     continue
-                self._emit(CandidateFound(self._topic_id, candidate))
                 self._waiting[candidate] = None
                 if self._dialling < PARALLEL_DIALS:
                     self._dialling += 1
                     tasks.start_soon(self._dial_waiting)
+
+    def _report(self, candidate: Candidate) -> None:
+        self._counters.candidates += 1
+        self._emit(
+            PeerFoundEvent(
+                endpoint_id=candidate.hex() if isinstance(candidate, EndpointId) else None,
+                source="rendezvous",
+                addresses=[] if isinstance(candidate, EndpointId) else [str(candidate)],
+                relay_urls=[],
+                topic_id=self._topic_id.hex(),
+                request_id=None,
+            )
+        )
 
     def _is_worth_a_try(self, candidate: Candidate) -> bool:
         now = anyio.current_time()

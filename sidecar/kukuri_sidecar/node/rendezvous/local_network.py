@@ -8,10 +8,10 @@ connection and a gossip Join: few at a time, each node rarely, and a node that d
 from __future__ import annotations
 
 from functools import partial
-from typing import Protocol
 
 import anyio
 
+from kukuri_sidecar.node.discovery.local_topics import Announcer
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
@@ -25,19 +25,6 @@ GUESSES = 2  # plain nodes that are asked at once
 GUESS_EVERY_S = 10.0  # interval between such requests
 ANSWER_S = 7.0  # for the dial and the Join, which a Rust node that is not in the topic never answers
 GUESS_AGAIN_S = 600.0  # a node that did not join is asked again, because it may have joined by then
-
-
-class Announcer(Protocol):
-    """Announces our record on the local network."""
-
-    def topics_changed(self) -> None:
-        """Announce the record again, because ``LocalNetworkRendezvous.tags`` has changed."""
-
-    def introduce(self) -> None:
-        """Announce the record soon, for an endpoint that has just appeared."""
-
-    def network_changed(self) -> None:
-        """Announce the record again after a network change."""
 
 
 class LocalNetworkRendezvous:

@@ -26,7 +26,7 @@ class ProviderScheme:
 
     def __init__(
         self,
-        desk: ProviderRegistry,
+        registry: ProviderRegistry,
         topic_id: TopicId,
         peers: PeerPool,
         *,
@@ -35,7 +35,7 @@ class ProviderScheme:
         rng: Rng,
         counters: RendezvousCounters,
     ) -> None:
-        self._desk = desk
+        self._registry = registry
         self._topic_id = topic_id
         self._peers = peers
         self._own_ticket = own_ticket
@@ -48,10 +48,10 @@ class ProviderScheme:
         first_pauses = iter(FIRST_PAUSES_S)
         own_id = self._peers.own_id
         while True:
-            change = self._desk.next_change
+            change = self._registry.next_change
             ticket = self._own_ticket()
-            self._counters.lookups += bool(self._desk.names("rendezvous"))
-            asked = self._desk.ask("rendezvous", own_id, topic_id=self._topic_id, ticket=ticket)
+            self._counters.lookups += bool(self._registry.names("rendezvous"))
+            asked = self._registry.ask("rendezvous", own_id, topic_id=self._topic_id, ticket=ticket)
             async with aclosing(asked) as answers:
                 async for answer in answers:
                     self._counters.announces += (
@@ -61,7 +61,7 @@ class ProviderScheme:
                         if hint.endpoint_id != own_id:
                             self._peers.learn(hint, "provider")
                             yield hint.endpoint_id
-            if not self._desk.names("rendezvous"):
+            if not self._registry.names("rendezvous"):
                 pause = inf
             elif self._neighbors() >= CALM_NEIGHBORS:
                 pause = CALM_INTERVAL_S

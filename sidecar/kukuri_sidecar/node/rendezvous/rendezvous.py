@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import TypeAlias
 
@@ -10,23 +10,22 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 from anyio.lowlevel import checkpoint
 
-from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.dht.dht import Dht
-from kukuri_sidecar.node.events import Emit
+from kukuri_sidecar.node.discovery.provider_source import ticket_of
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.rendezvous.announce_scheme import AnnounceScheme
-from kukuri_sidecar.node.rendezvous.candidate_dialer import Meet
+from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
-from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
-from kukuri_sidecar.wire.keys import SecretKey
 
 Candidates: TypeAlias = AsyncGenerator[SocketAddr, None] | AsyncGenerator[EndpointId, None]
 
@@ -39,35 +38,24 @@ OBSERVABLE: dict[Scheme, str] = {
 """What each scheme discloses, for ``privacy.describe``."""
 
 
-class Rendezvous:
+class Rendezvous(Service):
     """Starts and stops the searches. Without a DHT only providers and the local network are used."""
 
     def __init__(
         self,
-        *,
-        identity: SecretKey,
-        dht: Dht | None,
-        nearby: LocalNetworkRendezvous,
+        context: NodeContext,
+        local: LocalEndpoint,
+        dht: Dht,
         providers: ProviderRegistry,
-        own_ticket: Callable[[], str | None],
+        nearby: LocalNetworkRendezvous,
         peers: PeerPool,
-        own_addresses: Callable[[], tuple[SocketAddr, ...]],
-        port: Callable[[], int],
-        emit: Emit,
-        rng: Rng,
-        wall_ms: WallMs,
     ) -> None:
-        self._identity = identity
+        self._context = context
+        self._local = local
         self._dht = dht
-        self._nearby = nearby
         self._providers = providers
-        self._own_ticket = own_ticket
+        self._nearby = nearby
         self._peers = peers
-        self._own_addresses = own_addresses
-        self._port = port
-        self._emit = emit
-        self._rng = rng
-        self._wall_ms = wall_ms
         self.counters = RendezvousCounters()
         self._tasks: TaskGroup | None = None
         self._running: dict[TopicId, tuple[Plan, anyio.CancelScope]] = {}
@@ -101,7 +89,7 @@ class Rendezvous:
             self._begin(search)
         return not search.plan.schemes or bool(self._usable(search.plan))
 
-    def stop(self, topic_id: TopicId) -> None:
+    def withdraw(self, topic_id: TopicId) -> None:
         """Stop announcing and searching; DHT nodes forget our announces within 30 minutes."""
         self._nearby.stop(topic_id)
         self._end(topic_id)
@@ -111,10 +99,10 @@ class Rendezvous:
         if running := self._running.pop(topic_id, None):
             running[1].cancel()
 
-    def use(self, dht: Dht | None) -> None:
-        """Use this DHT from now on, or none."""
-        self._dht = dht
-        self.network_changed()
+    def observable(self) -> list[str]:
+        """Say what the schemes in use disclose."""
+        in_use = dict.fromkeys(scheme for schemes in self.disclosed().values() for scheme in schemes)
+        return [OBSERVABLE[scheme] for scheme in in_use]
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
         """Return the active schemes of each topic, ``provider`` only if there is a provider."""
@@ -124,16 +112,23 @@ class Rendezvous:
             for topic_id, (plan, _) in self._running.items()
         }
 
-    def network_changed(self) -> None:
+    def network_changed(self, change: NetworkChange) -> None:
         """Restart every search, which announces our new address at once."""
+        if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
+            return
         self._nearby.network_changed()
         for topic_id, search in self._wanted.items():
             if running := self._running.pop(topic_id, None):
                 running[1].cancel()
             self._begin(search)
 
+    def _own_ticket(self) -> str | None:
+        return ticket_of(self._peers.own_id, self._local.data(self._context.config.publish.provider))
+
     def _usable(self, plan: Plan) -> tuple[Scheme, ...]:
-        return tuple(scheme for scheme in dict.fromkeys(plan.schemes) if self._dht or scheme == "provider")
+        return tuple(
+            scheme for scheme in dict.fromkeys(plan.schemes) if self._dht.is_on or scheme == "provider"
+        )
 
     def _begin(self, search: TopicSearch) -> None:
         """Start the search. It can be stopped from now on, even before its first step."""
@@ -143,8 +138,13 @@ class Rendezvous:
             self._tasks.start_soon(self._run_search, search, scope)
 
     async def _run_search(self, search: TopicSearch, scope: anyio.CancelScope) -> None:
-        meet = Meet(
-            search.topic_id, self._peers, search.topics, self._own_addresses, self._emit, self.counters
+        meet = CandidateDialer(
+            search.topic_id,
+            self._peers,
+            search.topics,
+            self._local.addresses,
+            self._context.emit,
+            self.counters,
         )
         with scope:
             await checkpoint()  # raises if the topic was left meanwhile
@@ -160,34 +160,33 @@ class Rendezvous:
                 self._peers,
                 own_ticket=self._own_ticket,
                 neighbors=lambda: len(search.neighbors()),
-                rng=self._rng,
+                rng=self._context.rng,
                 counters=self.counters,
             ).meet()
-        assert self._dht is not None  # noqa: S101 - else the scheme is not usable
         if scheme == "tracker":
             return TrackerScheme(
                 self._dht,
                 search.topic_id,
                 search.plan.secret,
-                identity=self._identity,
+                identity=self._context.secret,
                 neighbors=search.neighbors,
                 message_hashes=search.message_hashes,
-                rng=self._rng,
-                wall_ms=self._wall_ms,
+                rng=self._context.rng,
+                wall_ms=self._context.wall_ms,
                 counters=self.counters,
             ).meet()
         return AnnounceScheme(
             self._dht,
             search.topic_id,
             search.plan.secret,
-            port=self._port(),
+            port=self._local.port(),
             neighbors=lambda: len(search.neighbors()),
-            rng=self._rng,
-            wall_ms=self._wall_ms,
+            rng=self._context.rng,
+            wall_ms=self._context.wall_ms,
             counters=self.counters,
         ).meet()
 
 
-async def _run(meet: Meet, candidates: Candidates) -> None:
+async def _run(meet: CandidateDialer, candidates: Candidates) -> None:
     async with aclosing(candidates):  # ends a running lookup together with the search
         await meet.run(candidates)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from kukuri_sidecar.node.config.fields import Scheme
-from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
+from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateListener
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
@@ -24,6 +24,6 @@ class TopicSearch:
 
     topic_id: TopicId
     plan: Plan
-    topics: CandidateDialer
+    topics: CandidateListener
     neighbors: Callable[[], Sequence[EndpointId]]
     message_hashes: Callable[[], Sequence[bytes]]  # of the latest messages; ``tracker`` publishes them

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 
 import anyio
 
+from kukuri_sidecar.events import Emit, TopicInvalidEvent, TopicMessageEvent
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.events import Emit, TopicInvalid, TopicMessage
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
@@ -16,7 +16,7 @@ from kukuri_sidecar.proto.gossip.events import Delivered
 from kukuri_sidecar.wire.hashes import tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-_Author = tuple[TopicId, EndpointId | None, int | None]  # messages numbered together: topic, author, session
+_Author = tuple[str, str | None, int | None]  # messages numbered together: topic, author, session
 
 INVALID_EVENT_EVERY = 100  # ``topic.invalid`` reports the first and every 100th invalid message
 
@@ -39,7 +39,7 @@ class Deliveries:
         self._timer_queue = timer_queue
         self._emit = emit
         self._wall_ms = wall_ms
-        self._order: AuthorOrder[_Author, TopicMessage] = AuthorOrder()
+        self._order: AuthorOrder[_Author, TopicMessageEvent] = AuthorOrder()
         self._opened: OpenedEnvelope | None = None  # the validated message that the core delivers next
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -57,7 +57,7 @@ class Deliveries:
             return True
         topic.invalid += 1
         if topic.invalid == 1 or topic.invalid % INVALID_EVENT_EVERY == 0:
-            self._emit(TopicInvalid(topic_id, topic.invalid, str(opened), sender))
+            self._emit(TopicInvalidEvent(topic_id.hex(), topic.invalid, str(opened), sender.hex()))
         return False
 
     def deliver(self, message: Delivered) -> None:
@@ -70,13 +70,15 @@ class Deliveries:
         if topic.latest is not None:
             topic.latest.append(tracker_message_hash(message.content))
         self._counters.last_received_ms = topic.last_received_ms = self._wall_ms()
-        event = TopicMessage(
-            topic_id=message.topic_id,
-            message_id=message.message_id,
-            payload=opened.payload,
-            delivered_from=message.delivered_from,
+        event = TopicMessageEvent(
+            topic_id=message.topic_id.hex(),
+            message_id=message.message_id.hex(),
+            payload_b64=opened.payload,
+            delivered_from=message.delivered_from.hex(),
+            scope="neighbors" if message.round is None else "swarm",
             round=message.round,
-            author=opened.author,
+            author=opened.author.hex() if opened.author else None,
+            verified=opened.author is not None,
             author_session=opened.author_session,
             author_seq=opened.author_seq,
         )
@@ -85,14 +87,14 @@ class Deliveries:
         else:
             self._tell(event)
 
-    def _tell(self, message: TopicMessage) -> None:
+    def _tell(self, message: TopicMessageEvent) -> None:
         self._counters.delivered += 1
         self._emit(message)
 
-    def _emit_in_order(self, event: TopicMessage, now: float) -> None:
+    def _emit_in_order(self, event: TopicMessageEvent, now: float) -> None:
         """Report a message of a signed topic, after waiting a while for the author's missing earlier ones."""
         key = (event.topic_id, event.author, event.author_session)
-        self._emit_joined(self._order.take(key, event.author_seq or 0, event, len(event.payload), now))
+        self._emit_joined(self._order.take(key, event.author_seq or 0, event, len(event.payload_b64), now))
         self._book_order()
 
     def _book_order(self) -> None:
@@ -102,7 +104,7 @@ class Deliveries:
 
         self._timer_queue.set("author order", self._order.deadline(), give_up)
 
-    def _emit_joined(self, messages: Iterable[TopicMessage]) -> None:
+    def _emit_joined(self, messages: Iterable[TopicMessageEvent]) -> None:
         for message in messages:
-            if message.topic_id in self._topics:  # the topic may have been left meanwhile
+            if bytes.fromhex(message.topic_id) in self._topics:  # the topic may have been left meanwhile
                 self._tell(message)

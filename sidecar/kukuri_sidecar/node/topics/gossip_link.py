@@ -24,7 +24,6 @@ from kukuri_sidecar.wire.gossip_messages import MIN_MAX_MESSAGE_BYTES, FrameRead
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 MAX_BACKLOG_BYTES = 512 * 1024  # unacknowledged, per connection; above it payloads are dropped
-MAX_STREAM_BACKLOG_BYTES = 3 << 20  # limit enforced by QUIC: the above and two of the largest messages
 MAX_EARLY_FRAMES = 16_384  # limit of ``_early``: as many payloads as the peer's flow control credit covers
 BAD_FRAME_CODE = 1
 CLOSE_GOODBYE = "close from disconnect"  # the reason text of a Rust node; code 0

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
 from kukuri_sidecar.net.clock import Instants
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topic import JoinedTopic
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import inf
 
-from kukuri_sidecar.node.events import TopicState
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, sample

@@ -7,10 +7,9 @@ the one that the lower endpoint id dialled.
 
 from __future__ import annotations
 
+from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.wire.ids import EndpointId
-
-SIMULTANEOUS_S = 5.0  # the handshake timeout: simultaneous dials end within it
 
 
 class Links:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 import anyio
 
 from kukuri_sidecar.errors import LimitReached
-from kukuri_sidecar.node.events import Emit, TopicPublished
+from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
@@ -90,7 +91,7 @@ class Queue:
     def fail_all(self) -> None:
         """Report every waiting message as failed, because the topic is being left."""
         for message in self._messages:
-            self._emit(TopicPublished(self._topic_id, message.message_id, "failed", 0))
+            self._emit(TopicPublishedEvent(self._topic_id.hex(), message.message_id.hex(), "failed", 0))
         self._messages.clear()
         self._arm()
 
@@ -98,7 +99,7 @@ class Queue:
         kept: deque[QueuedMessage] = deque()
         for message in self._messages:
             if now >= message.expires_at:
-                self._emit(TopicPublished(self._topic_id, message.message_id, "expired", 0))
+                self._emit(TopicPublishedEvent(self._topic_id.hex(), message.message_id.hex(), "expired", 0))
             else:
                 kept.append(message)
         self._messages = kept
@@ -164,7 +165,7 @@ class Receipts:
         if receipt.acked_by >= min(CONFIRM_NEIGHBORS, receipt.sent_to):
             self._settle(receipt, "acked")
 
-    def _settle(self, receipt: Receipt, state: str) -> None:
+    def _settle(self, receipt: Receipt, state: Literal["acked", "expired"]) -> None:
         key = self._open.pop(receipt, None)
         if key:
             self._timer_queue.cancel(("receipt", receipt))
@@ -172,4 +173,5 @@ class Receipts:
             same.remove(receipt)
             if not same:
                 del self._by_message[key]
-            self._emit(TopicPublished(*key, state, receipt.acked_by))
+            topic_id, message_id = key
+            self._emit(TopicPublishedEvent(topic_id.hex(), message_id.hex(), state, receipt.acked_by))

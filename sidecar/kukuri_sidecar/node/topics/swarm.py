@@ -14,6 +14,7 @@ from typing import Protocol
 
 import anyio
 
+from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.net.movable_timer import SLACK_S
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
@@ -91,7 +92,7 @@ class SwarmOwner(Protocol):
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
         """Handle a new neighbour."""
 
-    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: str) -> None:
+    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Handle the loss of a neighbour."""
 
     def delivered(self, message: Delivered) -> None:
@@ -427,7 +428,7 @@ class Swarm:
                 self._say_hello(topic_id, peer)
                 self._owner.neighbor_up(topic_id, peer)
             case NeighborDown(topic_id, peer, reason):
-                self._owner.neighbor_down(topic_id, peer, str(reason))
+                self._owner.neighbor_down(topic_id, peer, reason.value)
             case DropPeer(peer, topic_id):
                 if link := self._links.get(peer):
                     link.flush(now)

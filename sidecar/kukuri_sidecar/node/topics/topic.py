@@ -6,8 +6,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kukuri_sidecar.node.events import TopicState
 from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import Queue

@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 import anyio
+from anyio.abc import TaskStatus
 
+from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import LimitReached, ModeMismatch, SidecarError, UnknownTopic
-from kukuri_sidecar.net.clock import Instants, WallMs
+from kukuri_sidecar.events import NeighborDownEvent, NeighborUpEvent, TopicStateEvent
+from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.events import Emit, NeighborDown, NeighborUp, TopicChanged, TopicState
+from kukuri_sidecar.node.config.lower_layers import gossip_config
+from kukuri_sidecar.node.peers.bootstrap import bootstrap_peers
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
-from kukuri_sidecar.node.storage.memory import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
-from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.deliveries import Deliveries
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
@@ -26,10 +30,9 @@ from kukuri_sidecar.node.topics.info import TopicInfo, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, Receipt, Receipts
 from kukuri_sidecar.node.topics.publisher import Published, Publisher
+from kukuri_sidecar.node.topics.remembered import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
-from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.gossip.config import GossipConfig
 from kukuri_sidecar.proto.gossip.events import (
     Delivered,
     JoinTopic,
@@ -43,6 +46,7 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
+CLOSE_GRACE_S = 0.5  # part of the shutdown deadline reserved for sending the close frames
 LATEST_MESSAGES = 5  # as many as a tracker record can hold
 FEW_NEIGHBORS = 3  # with fewer, a member found by rendezvous is asked to become a neighbour
 
@@ -74,27 +78,24 @@ class Joined:
     created: bool
 
 
-class Topics:
+class Topics(Service):
     """All topics of one node. Call it on the event loop; no method waits for the network."""
 
     def __init__(
         self,
-        *,
-        own_id: EndpointId,
-        core_config: GossipConfig,
-        config: Config,
+        context: NodeContext,
         peers: PeerPool,
-        timer_queue: TimerQueue,
-        emit: Emit,
-        rng: Rng,
-        wall_ms: WallMs,
-        bootstrap: tuple[PeerHint, ...],
-        envelopes: Envelopes,
-        bandwidth: Bandwidth,
+        own_data: Callable[[], bytes],
+        carried: Callable[[], tuple[int, int]],
         rendezvous: Rendezvous | None = None,
     ) -> None:
+        """``own_data`` returns our addresses for other members, ``carried`` all bytes sent and received."""
+        own_id, config, timer_queue = peers.own_id, context.config, context.timer_queue
+        emit, rng, wall_ms = context.emit, context.rng, context.wall_ms
+        envelopes = Envelopes(context.secret, rng, wall_ms)
+        self._own_data = own_data
         self._rendezvous = rendezvous
-        self._bootstrap = bootstrap
+        self._bootstrap = bootstrap_peers(config)
         self._own_id = own_id
         self._config = config
         self._peers = peers
@@ -107,18 +108,29 @@ class Topics:
         self.counters = TopicTotals()
         self._deliveries = Deliveries(self._topics, self.counters, envelopes, timer_queue, emit, wall_ms)
         core = GossipCore(
-            own_id,
-            rng,
-            content_hash,
-            core_config,
-            self._deliveries.accept,
-            lambda peer: self.swarm.takes_copies(peer),
+            own_id, rng, content_hash, gossip_config(config), self._deliveries.accept, self._takes_copies
         )
-        self.swarm = Swarm(core, peers, timer_queue, self, config, bandwidth)
+        self.swarm = Swarm(core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried))
         self._receipts = Receipts(timer_queue, emit)
         self._publisher = Publisher(
             config, self.swarm, self._receipts, self.counters, envelopes, self._instants
         )
+        peers.serve(self.swarm.user_for, self.swarm.unreachable, self.topics_of)
+        peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
+        self.is_flushed = False  # after ``stop``: peers have acknowledged everything
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Give the gossip core our addresses; from then on the timer queue and the connections drive it."""
+        self.swarm.handle(SetOwnData(self._own_data()))
+        task_status.started()
+
+    async def stop(self, deadline: float) -> None:
+        """Leave all topics, and wait until the neighbours have acknowledged what was sent."""
+        for topic in list(self._topics.values()):
+            self._leave(topic)
+        with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
+            await self.swarm.wait_acknowledged()
+        self.is_flushed = self.swarm.backlog_bytes == 0
 
     # --- requests of the host --------------------------------------------------------------------------
 
@@ -154,18 +166,19 @@ class Topics:
             self._search(topic)
         return Joined(topic.topic_id, topic.join.state, topic.mode, topic.max_payload_bytes, created)
 
-    def configure(self, config: Config, bootstrap: tuple[PeerHint, ...]) -> None:
-        """Apply a changed configuration; every topic asks new ``bootstrap`` peers at once.
+    def configure(self, config: Config) -> None:
+        """Apply a changed configuration; every topic asks new bootstrap peers at once.
 
         Joined topics keep their mode and message size, and stay joined beyond a lower limit.
         """
         before, self._config = self._config, config
-        known, self._bootstrap = self._bootstrap, bootstrap
+        known, self._bootstrap = self._bootstrap, bootstrap_peers(config)
+        self.swarm.handle(SetOwnData(self._own_data()))
         if config.limits.publish_per_s != before.limits.publish_per_s:
             self._publisher.configure(config)
         self.swarm.configure(config)
         now = anyio.current_time()
-        fresh = tuple(hint for hint in bootstrap if hint not in known)
+        fresh = tuple(hint for hint in self._bootstrap if hint not in known)
         for topic in self._topics.values():
             self._extend(topic, fresh, now)
             self._supervise(topic, now)
@@ -182,19 +195,12 @@ class Topics:
         if topic_id in self._topics:
             self._leave(topic, state)
         elif forget:
-            self._emit(TopicChanged(topic_id, state, 0, None, None))
+            self._emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
         if forget:
             self._paused.pop(topic_id, None)
         else:
             self._paused[topic_id] = topic
         return state
-
-    def leave_all(self) -> int:
-        """Leave all joined topics; return their number."""
-        topics = list(self._topics.values())
-        for topic in topics:
-            self._leave(topic)
-        return len(topics)
 
     def publish(
         self,
@@ -235,12 +241,12 @@ class Topics:
         """Return the topics in which the peer is our neighbour."""
         return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)
 
-    def set_own_data(self, data: bytes) -> None:
-        """Set our addresses for other members; they are sent with the next Join, Neighbor or Shuffle."""
-        self.swarm.handle(SetOwnData(data))
-
-    def network_changed(self) -> None:
-        """Look for neighbours and for separated parts of every topic now, after a network change or sleep."""
+    def network_changed(self, change: NetworkChange) -> None:
+        """Pass on our new addresses, and look for neighbours and for separated parts of every topic now."""
+        if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
+            self.swarm.handle(SetOwnData(self._own_data()))
+        if not change & (NetworkChange.MOVED | NetworkChange.ADDRESSES | NetworkChange.UDP_RETURNED):
+            return
         now = anyio.current_time()
         self.swarm.handle(NetworkChanged())
         for topic in self._topics.values():
@@ -324,16 +330,16 @@ class Topics:
         now = anyio.current_time()
         topic.join.neighbor_up(peer)
         topic.last_error = None
-        self._emit(NeighborUp(topic_id, peer))
+        self._emit(NeighborUpEvent(topic_id.hex(), peer.hex()))
         self._show(topic, now, None)
         self._timer_queue.cancel(("attempt", topic_id))
         if topic.queue:
             # In the next loop pass, because the core is still reporting its neighbours.
             self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
 
-    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: str) -> None:
+    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Report the loss; after the last neighbour the search starts at once."""
-        self._emit(NeighborDown(topic_id, peer, reason))
+        self._emit(NeighborDownEvent(topic_id.hex(), peer.hex(), reason))
         topic = self._topics.get(topic_id)
         if topic is None:
             return
@@ -441,13 +447,13 @@ class Topics:
     def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT) -> None:
         del self._topics[topic.topic_id]
         if self._rendezvous:
-            self._rendezvous.stop(topic.topic_id)
+            self._rendezvous.withdraw(topic.topic_id)
         self.swarm.handle(QuitTopic(topic.topic_id))
         self._timer_queue.cancel(("attempt", topic.topic_id))
         self._timer_queue.cancel(("send queue", topic.topic_id))
         topic.queue.fail_all()
         topic.join.neighbors.clear()
-        self._emit(TopicChanged(topic.topic_id, state, 0, None, None))
+        self._emit(TopicStateEvent(topic.topic_id.hex(), state.value, 0, None, None))
         candidates = {peer for other in self._topics.values() for peer in other.join.candidates}
         for peer in self._peers.dialled_for_topics:
             if peer not in candidates and not self.swarm.needs(peer):
@@ -485,15 +491,18 @@ class Topics:
         self._timer_queue.set(key, topic.join.deadline, lambda now: self._supervise(topic, now))
 
     def _show(self, topic: JoinedTopic, now: float, reason: str | None) -> None:
-        """Emit a TopicChanged event if the state or the number of neighbours has changed."""
+        """Emit a TopicStateEvent event if the state or the number of neighbours has changed."""
         current = (topic.join.state, len(topic.join.neighbors))
         if current != topic.shown:
             topic.shown = current
             _log.info("%s is %s with %d neighbours", topic.topic_id.short(), *current)
             next_ms = self._instants.date_ms(topic.join.next_attempt, now)
-            self._emit(TopicChanged(topic.topic_id, current[0], current[1], next_ms, reason))
+            self._emit(TopicStateEvent(topic.topic_id.hex(), current[0].value, current[1], next_ms, reason))
 
     # --- small helpers ---------------------------------------------------------------------------------
+
+    def _takes_copies(self, peer: EndpointId) -> bool:
+        return self.swarm.takes_copies(peer)
 
     def _require(self, topic_id: TopicId) -> JoinedTopic:
         topic = self._topics.get(topic_id)

@@ -73,8 +73,22 @@ class Engine:
     """A DHT node for one address family. ``now`` is monotonic seconds and must never decrease."""
 
     __slots__ = (
-        "_bootstrap", "_client", "_config", "_desk", "_extra", "_is_v6", "_mode", "_outbox", "_public_host",
-        "_rng", "_saved", "_upkeep", "_vote", "counters", "storage", "table",
+        "_bootstrap",
+        "_client",
+        "_config",
+        "_extra",
+        "_is_v6",
+        "_mode",
+        "_outbox",
+        "_public_host",
+        "_registry",
+        "_rng",
+        "_saved",
+        "_upkeep",
+        "_vote",
+        "counters",
+        "storage",
+        "table",
     )  # fmt: skip
 
     def __init__(
@@ -99,7 +113,7 @@ class Engine:
         self._outbox = EngineOutbox()
         self._client = Client(config, self.table, self._outbox, self.counters, rng)
         server = QueryResponder(config, self.table, storage, is_v6, rng)
-        self._desk = QueryHandler(config, self.table, server, self._client, self._outbox, self.counters)
+        self._registry = QueryHandler(config, self.table, server, self._client, self._outbox, self.counters)
         self._vote = AddressVote()
         self._mode = ModeKeeper(config.mode)
         self._client.is_read_only = not self._mode.is_serving
@@ -115,12 +129,12 @@ class Engine:
             case krpc.Query():
                 self.counters.requests += 1
                 self._mode_changed(self._mode.asked_by(sender.host, now))
-                if self._mode.is_serving and self._desk.take(sender, message, size, now):
+                if self._mode.is_serving and self._registry.take(sender, message, size, now):
                     self._upkeep.hurry(now)
             case krpc.BadQuery():
                 self.counters.requests += 1
                 if self._mode.is_serving:
-                    self._desk.take_bad(sender, message, size, now)
+                    self._registry.take_bad(sender, message, size, now)
             case krpc.Response() | krpc.Error():
                 self._on_answer(sender, message, now)
             case _:
@@ -180,7 +194,7 @@ class Engine:
         return min(
             self._client.deadline(),
             self._upkeep.deadline(),
-            self._desk.limits.deadline(),
+            self._registry.limits.deadline(),
             self.storage.deadline(),
         )
 
@@ -191,7 +205,7 @@ class Engine:
             self._client.inflight.stretch(lag_s, STALL_S)
         for transaction in self._client.on_deadline(now):
             self._upkeep.hurry(now)
-            self._desk.ended(transaction.purpose, None, now)
+            self._registry.ended(transaction.purpose, None, now)
         while (chore := self._upkeep.due(self.table, now)) is not None:
             match chore:
                 case LookUpOwnId():
@@ -204,8 +218,8 @@ class Engine:
                     self._client.ping(info.addr, info, None, now)
                 case _:
                     assert_never(chore)
-        if now >= self._desk.limits.deadline():
-            self._desk.limits.sweep()
+        if now >= self._registry.limits.deadline():
+            self._registry.limits.sweep()
         if now >= self.storage.deadline():
             self.storage.sweep(now)
         return self._drain(now)
@@ -242,7 +256,7 @@ class Engine:
             "cached_targets": (len(client.cache), MAX_TARGETS),
             "contacted": (len(self._mode), MAX_CONTACTED),
             "destinations": (len(client.limits), MAX_HOSTS),
-            **self._desk.fill(),
+            **self._registry.fill(),
             "votes": (len(self._vote), MAX_VOTES),
             "items": (len(self.storage.items), config.max_items),
             "infohashes": (len(self.storage.peers), config.max_infohashes),
@@ -269,7 +283,7 @@ class Engine:
             other = message.nodes if self._is_v6 else message.nodes6
             if other and len(self.table) < FEW_CONTACTS:
                 self._outbox.tell(OtherFamilyHeard(tuple(node.addr for node in other)))
-        self._desk.ended(transaction.purpose, sender, now)
+        self._registry.ended(transaction.purpose, sender, now)
 
     # --- upkeep ----------------------------------------------------------------------------------------
 
@@ -376,9 +390,9 @@ class Engine:
             self._client.ping(addr, None, None, now)
 
     def _reconfigure(self, config: DhtConfig, now: float) -> None:
-        self._config = self._client.config = self._desk.config = self._desk.server.config = config
+        self._config = self._client.config = self._registry.config = self._registry.server.config = config
         self._client.limits.configure(config)
-        self._desk.limits.configure(config)
+        self._registry.limits.configure(config)
         self.storage.configure(config, self.table.own_id)
         self._mode_changed(self._mode.configure(config.mode, now))
 

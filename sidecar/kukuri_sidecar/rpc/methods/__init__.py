@@ -14,8 +14,9 @@ from kukuri_sidecar.rpc.methods import feed, process
 from kukuri_sidecar.rpc.registry import Method, table
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.rpc.call import Call
     from kukuri_sidecar.rpc.dispatch import Handler
-    from kukuri_sidecar.rpc.registry import Call, Params
+    from kukuri_sidecar.rpc.registry import Params
 
 
 class _NotLoaded:

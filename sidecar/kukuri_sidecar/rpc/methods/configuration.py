@@ -7,17 +7,18 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta
 
+from kukuri_sidecar.common_types import ConfigOrigin, Params, Result
 from kukuri_sidecar.errors import EnvLocked, InvalidConfig, StorageError
-from kukuri_sidecar.rpc.common_types import ConfigOrigin, Params, Result
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import literal
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 
 class ConfigGetResult(Result):
     """The configuration in force."""
 
     config: Annotated[
-        dict[str, Any],  # Any: JSON, what node.config holds; its schema is config.schema.json
+        dict[str, Any],  # Any: JSON, what node.context.config holds; its schema is config.schema.json
         Meta(
             description="Every configuration field with its value in force, nested as in "
             "`config.schema.json`."

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
 
-from kukuri_sidecar.errors import NoAddresses, Offline
-from kukuri_sidecar.rpc.common_types import (
+from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
     EndpointIdHex,
     EndpointIdText,
@@ -19,8 +18,11 @@ from kukuri_sidecar.rpc.common_types import (
     Source,
     TopicIdHex,
 )
+from kukuri_sidecar.errors import NoAddresses, Offline
+from kukuri_sidecar.node.insight.privacy import describe
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, read_endpoint_id
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.discovery.publisher import Published
@@ -238,7 +240,7 @@ def privacy_describe(call: Call) -> PrivacyDescribeResult:
 
     The answer lists what was really sent, not only what the configuration permits. Use it for a privacy page.
     """
-    privacy = call.server.node.privacy()
+    privacy = describe(call.server.node)
     return PrivacyDescribeResult(
         published=[_published(one) for one in privacy.published],
         observable=list(privacy.observable),

@@ -6,11 +6,12 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from kukuri_sidecar.common_types import Params, Result, TopicIdHex
 from kukuri_sidecar.errors import UnknownSubscription
 from kukuri_sidecar.net.clock import wall_ms
-from kukuri_sidecar.rpc.common_types import Params, Result, TopicIdHex
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import invalid
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 EventPattern = Annotated[
     str,

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta
+from msgspec.structs import asdict
 
+from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, CheckId, CheckStatus, LogLevel, Params, Result
 from kukuri_sidecar.figures import Figures, Health
-from kukuri_sidecar.rpc.common_types import MAX_TIMEOUT_MS, CheckId, CheckStatus, LogLevel, Params, Result
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.logs import LogLine
-from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.methods.values import MS_PER_S
+from kukuri_sidecar.rpc.registry import rpc
 
 
 class HealthGetResult(Health):
@@ -128,7 +130,7 @@ def health_get(call: Call) -> HealthGetResult:
     A component that gets worse is reported after 5 s, so that a short disturbance does not show; an
     improvement is reported at once. Every change is also a `health.changed` event.
     """
-    return HealthGetResult(**fields_of(call.server.node.insight.health()))
+    return HealthGetResult(**asdict(call.server.node.insight.health()))
 
 
 @rpc("metrics.get")
@@ -140,7 +142,7 @@ def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
         from kukuri_sidecar.rpc.prometheus import exposition
 
         text = exposition(figures)
-    return MetricsGetResult(**fields_of(figures), prometheus=text)
+    return MetricsGetResult(**asdict(figures), prometheus=text)
 
 
 @rpc("diagnostics.run")
@@ -151,9 +153,13 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
     configuration or the application names, with about 150 small packets at most. Each result is also sent as
     a `diagnostics.result` event as soon as it is known.
     """
+    from kukuri_sidecar.node.diagnostics.examination import examine
+
     asked_by = call.request_id
-    results, report = await call.server.node.diagnose(
-        params.checks,
+    results, report = await examine(
+        call.server.node,
+        call.server.node.insight,
+        wanted=params.checks,
         timeout_s=params.timeout_ms / MS_PER_S,
         request_id=asked_by if isinstance(asked_by, str | int) else None,
         with_report=params.report,
@@ -161,7 +167,7 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
     return DiagnosticsRunResult(
         results=[
             CheckResult(
-                id=literal(one.id),
+                id=one.id,
                 status=one.status,
                 evidence=one.evidence,
                 advice_id=one.advice_id,
@@ -182,8 +188,3 @@ def log_get(call: Call, params: LogGetParams) -> LogGetResult:
     """
     lines, dropped = call.server.logs.tail(params.level, params.limit)
     return LogGetResult(lines=lines, dropped=dropped)
-
-
-def fields_of(struct: Struct) -> dict[str, Any]:  # Any: the fields of two structs, as keywords
-    """Return the fields of a struct, as keywords for one that has more."""
-    return {name: getattr(struct, name) for name in struct.__struct_fields__}

@@ -5,52 +5,18 @@ from __future__ import annotations
 from typing import Annotated, Literal
 
 from msgspec import Meta
+from msgspec.structs import asdict
 
+from kukuri_sidecar.common_types import EndpointIdHex, Params, Result
 from kukuri_sidecar.errors import HostIdentity, StorageError
-from kukuri_sidecar.rpc.common_types import Address, EndpointIdHex, Nat, Online, Params, Result
-from kukuri_sidecar.rpc.methods.values import node_info_fields
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.events import NodeStatus
+from kukuri_sidecar.node.identity_rotation import find_key, require_own_key
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.registry import rpc
 
 
-class NodeInfoResult(Result):
+class NodeInfoResult(NodeStatus, Result):
     """Identity, addresses and network state of this node."""
-
-    endpoint_id: Annotated[
-        EndpointIdHex, Meta(description="Endpoint id of this node: its public key, by which others know it.")
-    ]
-    online: Annotated[
-        Online,
-        Meta(
-            description="`online`: a peer or relay on the internet is connected. `local_only`: there is a "
-            "network, but no such connection yet. `offline`: no network."
-        ),
-    ]
-    udp_blocked: Annotated[
-        bool,
-        Meta(
-            description="true: this network lets no UDP through, so peers can be reached only through relays "
-            "(`relay.urls`)."
-        ),
-    ]
-    bound: Annotated[list[str], Meta(description="Local UDP sockets, as `host:port`.")]
-    addresses: Annotated[
-        list[Address], Meta(description="Addresses at which others may be able to dial this node directly.")
-    ]
-    relay_url: Annotated[
-        str | None, Meta(description="URL of the relay through which others can reach this node; null: none.")
-    ]
-    nat: Annotated[
-        Nat,
-        Meta(
-            description="NAT between this node and the internet. `none`: it has a public address. "
-            "`endpoint_independent`: one public port for all peers, so hole punching usually works. "
-            "`address_dependent`: another port for each peer, so it usually fails. `unknown`: not "
-            "determined yet."
-        ),
-    ]
-    alpns: Annotated[list[str], Meta(description="Protocols (ALPN) that this node accepts.")]
-    version: Annotated[str, Meta(description="Version of the sidecar.")]
-    api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
 
 
 class IdentityRotateParams(Params):
@@ -108,7 +74,7 @@ class NodeTicketResult(Result):
 @rpc("node.info")
 def node_info(call: Call) -> NodeInfoResult:
     """Return identity, addresses and network state of this node."""
-    return NodeInfoResult(**node_info_fields(call.server.node.info()))
+    return NodeInfoResult(**asdict(call.server.node.local.status()))
 
 
 @rpc("node.ticket")
@@ -119,7 +85,7 @@ def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
     peer also takes a ticket, for instance in `peer.connect` and `topic.join`. Right after the start no
     address may be known: then `ticket` is null; try again after a `node.changed` event.
     """
-    ticket, reason = call.server.node.ticket(params.kind, params.include)
+    ticket, reason = call.server.node.local.ticket(params.kind, params.include)
     return NodeTicketResult(ticket=ticket, reason=reason)
 
 
@@ -135,6 +101,7 @@ async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityR
     the IP address can still tell that both ids belong to the same machine. If the application has passed
     `secret_key_hex`, the error is `host_identity`: start a new process with another key instead.
     """
+    require_own_key(call.server.node)
     before = call.server.node.endpoint_id
-    node = await call.server.rotate(call, await call.server.node.find_key(params.pow_bits))
+    node = await call.server.rotate(call, await find_key(params.pow_bits))
     return IdentityRotateResult(endpoint_id=node.endpoint_id.hex(), previous_endpoint_id=before.hex())

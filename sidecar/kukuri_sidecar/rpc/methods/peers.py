@@ -6,20 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta
 
-from kukuri_sidecar.errors import (
-    DialTimeout,
-    HandshakeFailed,
-    IdentityMismatch,
-    InvalidPeer,
-    NoAddresses,
-    Offline,
-    PeerBlocked,
-    Refused,
-    RelayUnavailable,
-    UdpBlocked,
-    UnknownPeer,
-)
-from kukuri_sidecar.rpc.common_types import (
+from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
     PAGE_LIMIT,
     Cursor,
@@ -34,6 +21,20 @@ from kukuri_sidecar.rpc.common_types import (
     Result,
     TopicIdHex,
 )
+from kukuri_sidecar.errors import (
+    DialTimeout,
+    HandshakeFailed,
+    IdentityMismatch,
+    InvalidPeer,
+    NoAddresses,
+    Offline,
+    PeerBlocked,
+    Refused,
+    RelayUnavailable,
+    UdpBlocked,
+    UnknownPeer,
+)
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import (
     MS_PER_S,
     literal,
@@ -43,7 +44,7 @@ from kukuri_sidecar.rpc.methods.values import (
     read_topic_id,
     text,
 )
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.peers import info as peer_info

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from msgspec import Meta, Raw, field
 
 from kukuri_sidecar import __version__
+from kukuri_sidecar.common_types import API_VERSION, EndpointIdHex, Identity, Params, Result
 from kukuri_sidecar.errors import (
     AlreadyInitialized,
     IdentityCorrupt,
@@ -17,9 +18,9 @@ from kukuri_sidecar.errors import (
     ProtocolMismatch,
     StorageError,
 )
-from kukuri_sidecar.rpc.common_types import API_VERSION, EndpointIdHex, Identity, Params, Result
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.node import ShutdownReport
@@ -63,7 +64,9 @@ class InitializeParams(Params):
         ),
     ] = None
     config: Annotated[
-        dict[str, Any],  # Any: JSON, validated by node.config, which names the field in its own errors
+        dict[
+            str, Any
+        ],  # Any: JSON, validated by node.context.config, which names the field in its own errors
         Meta(
             description="Configuration fields that should not have their default value, nested as in "
             "`config.schema.json`."

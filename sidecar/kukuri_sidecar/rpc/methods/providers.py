@@ -6,10 +6,11 @@ from typing import Annotated
 
 from msgspec import Meta, field
 
+from kukuri_sidecar.common_types import Params, PeerText, ProviderKind, Result
 from kukuri_sidecar.errors import InvalidPeer, Refused
-from kukuri_sidecar.rpc.common_types import Params, PeerText, ProviderKind, Result
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import read_peer
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 ProviderName = Annotated[
     str,

@@ -6,16 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta, field
 
-from kukuri_sidecar.errors import (
-    DecodeError,
-    InvalidPeer,
-    MessageTooLarge,
-    ModeMismatch,
-    NoNeighbors,
-    RateLimited,
-    UnknownTopic,
-)
-from kukuri_sidecar.rpc.common_types import (
+from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
     PAGE_LIMIT,
     Cursor,
@@ -32,8 +23,18 @@ from kukuri_sidecar.rpc.common_types import (
     TopicPath,
     TopicState,
 )
+from kukuri_sidecar.errors import (
+    DecodeError,
+    InvalidPeer,
+    MessageTooLarge,
+    ModeMismatch,
+    NoNeighbors,
+    RateLimited,
+    UnknownTopic,
+)
+from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, literal, page_of, read_peer, read_topic_id
-from kukuri_sidecar.rpc.registry import Call, rpc
+from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
@@ -321,7 +322,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
             mode=None if params.mode is None else Mode(params.mode),
             max_message_bytes=params.max_message_bytes,
             remember=params.remember,
-            rendezvous=None if params.rendezvous is None else _plan(params.rendezvous, node.config),
+            rendezvous=None if params.rendezvous is None else _plan(params.rendezvous, node.context.config),
         )
     )
     return TopicJoinResult(

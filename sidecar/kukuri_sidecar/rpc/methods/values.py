@@ -5,12 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from kukuri_sidecar import __version__
 from kukuri_sidecar.errors import DecodeError, InvalidParams, InvalidPeer
-from kukuri_sidecar.rpc.common_types import API_VERSION, Address
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.events import NodeInfo
     from kukuri_sidecar.wire.addr import PeerHint
     from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -19,24 +16,6 @@ _ItemT = TypeVar("_ItemT")
 
 
 MS_PER_S = 1000
-
-
-def node_info_fields(info: NodeInfo) -> dict[str, Any]:  # Any: the fields of two structs, as keywords
-    """Return the fields that `node.info` and `node.changed` share."""
-    return {
-        "endpoint_id": info.endpoint_id.hex(),
-        "online": literal(info.online),
-        "udp_blocked": info.is_udp_blocked,
-        "bound": [str(address) for address in info.bound],
-        "addresses": [
-            Address(address=str(address), source=literal(source)) for address, source in info.addresses
-        ],
-        "relay_url": info.relay_url,
-        "nat": info.nat,
-        "alpns": list(info.alpns),
-        "version": __version__,
-        "api_version": API_VERSION,
-    }
 
 
 def literal(value: str | None) -> Any:

@@ -17,10 +17,7 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.node import Node
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
-from kukuri_sidecar.node.rendezvous.search import Plan
-from kukuri_sidecar.node.startup import NodeOptions
-from kukuri_sidecar.node.storage.memory import (
-    MAX_MEMBERS_PER_TOPIC,
+from kukuri_sidecar.node.persistence.memory import (
     MAX_PEER_AGE_MS,
     MAX_PEERS,
     MAX_TOPICS,
@@ -32,13 +29,14 @@ from kukuri_sidecar.node.storage.memory import (
     Keeper,
     Memory,
     RememberedPeer,
-    RememberedPlan,
     RememberedRecord,
-    RememberedTopic,
     held_opinions,
 )
+from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.storage.profile import MAX_FILE_BYTES, Profile
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.remembered import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
 from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.ids import EndpointId
 from peers.sidecar import LOOPBACK
@@ -500,7 +498,7 @@ class TestKeeper:
                 saved.set()
                 await anyio.sleep_forever()
 
-        monkeypatch.setattr("kukuri_sidecar.node.storage.memory.anyio.sleep", nap)
+        monkeypatch.setattr("kukuri_sidecar.node.persistence.memory.anyio.sleep", nap)
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(kept.keeper.run)
             with anyio.fail_after(10):

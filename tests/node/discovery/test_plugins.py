@@ -12,10 +12,10 @@ import anyio
 import pytest
 from anyio.lowlevel import checkpoint
 
+from kukuri_sidecar.node.discovery import plugins
+from kukuri_sidecar.node.discovery.plugins import Plugin
 from kukuri_sidecar.node.discovery.provider import Discovered
 from kukuri_sidecar.node.discovery.provider_source import ProviderSource
-from kukuri_sidecar.node.providers import plugins
-from kukuri_sidecar.node.providers.plugins import Plugin
 from kukuri_sidecar.node.providers.registry import MAX_ANSWERS, ProviderAnswer, ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -66,25 +66,25 @@ class Good:
 
 @asynccontextmanager
 async def plugin(factory: Factory) -> AsyncIterator[ProviderRegistry]:
-    desk = ProviderRegistry()
+    registry = ProviderRegistry()
     async with anyio.create_task_group() as tasks:
-        change = desk.next_change
-        tasks.start_soon(Plugin(Entry(factory), desk, US).run)
+        change = registry.next_change
+        tasks.start_soon(Plugin(Entry(factory), registry, US).run)
         with anyio.fail_after(10):
             await change.wait()
-        yield desk
+        yield registry
         tasks.cancel_scope.cancel()
 
 
-async def answers(desk: ProviderRegistry) -> list[ProviderAnswer]:
-    return [one async for one in desk.ask("resolve", PEER)]
+async def answers(registry: ProviderRegistry) -> list[ProviderAnswer]:
+    return [one async for one in registry.ask("resolve", PEER)]
 
 
 async def test_a_plugin_finds_and_keeps() -> None:
     good = Good()
-    async with plugin(lambda _: good) as desk:
+    async with plugin(lambda _: good) as registry:
         for _ in range(2):
-            assert await answers(desk) == [
+            assert await answers(registry) == [
                 ProviderAnswer("python:ours", (PeerHint(PEER, (HostPort(*HERE),)),), is_last=False),
                 ProviderAnswer(
                     "python:ours",
@@ -93,8 +93,8 @@ async def test_a_plugin_finds_and_keeps() -> None:
                 ),
                 ProviderAnswer("python:ours"),
             ]
-        assert await ProviderSource(desk, US).publish(EndpointData((HERE,))) == 1
-        assert await ProviderSource(desk, US).publish(EndpointData()) == 1
+        assert await ProviderSource(registry, US).publish(EndpointData((HERE,))) == 1
+        assert await ProviderSource(registry, US).publish(EndpointData()) == 1
         assert good.kept == [EndpointData((HERE,)), EndpointData()]
 
 
@@ -134,18 +134,18 @@ class NoIterator(Plain):
 async def test_a_bug_costs_one_answer_and_stands_in_the_log(
     factory: Factory, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with plugin(factory) as desk:
+    async with plugin(factory) as registry:
         for _ in range(2):
-            (answer,) = await answers(desk)
+            (answer,) = await answers(registry)
             assert answer.failure is not None
             assert answer.failure.kind == "internal_error"
     assert "python:ours failed" in caplog.text
 
 
 async def test_a_plugin_that_never_ends_is_cut_off() -> None:
-    async with plugin(Endless) as desk:
+    async with plugin(Endless) as registry:
         for _ in range(2):
-            got = await answers(desk)
+            got = await answers(registry)
             assert len(got) == MAX_ANSWERS + 1
             assert got[-1].failure is not None
             assert got[-1].failure.kind == "limit_reached"
@@ -159,10 +159,10 @@ def not_there(_: EndpointId) -> None:
 async def test_a_plugin_that_cannot_be_loaded_is_left_out(
     factory: Factory, caplog: pytest.LogCaptureFixture
 ) -> None:
-    desk = ProviderRegistry()
+    registry = ProviderRegistry()
     with anyio.fail_after(10):
-        await Plugin(Entry(factory), desk, US).run()
-    assert desk.names("resolve") == ()
+        await Plugin(Entry(factory), registry, US).run()
+    assert registry.names("resolve") == ()
     assert "python:ours cannot be used" in caplog.text
 
 
@@ -184,10 +184,10 @@ async def test_a_plugin_that_blocks_its_thread_is_late_and_asked_no_more(
 
     monkeypatch.setattr(plugins, "MAX_UNHEARD", 2)
     monkeypatch.setattr("kukuri_sidecar.node.providers.registry.PATIENCE_S", 0.2)
-    async with plugin(Blocks) as desk:
-        ends = [(await answers(desk))[-1].failure for _ in range(4)]
+    async with plugin(Blocks) as registry:
+        ends = [(await answers(registry))[-1].failure for _ in range(4)]
         assert [end and end.kind for end in ends] == ["dial_timeout"] * 3 + ["offline"]
         blocked.set()
         with anyio.fail_after(20):
-            while (await answers(desk))[-1].failure:  # noqa: ASYNC110 - their thread goes on unheard
+            while (await answers(registry))[-1].failure:  # noqa: ASYNC110 - their thread goes on unheard
                 await anyio.sleep(0.01)

@@ -1,13 +1,13 @@
-"""All events of the API, which are sent as ``event`` notifications."""
+"""All events. The node emits these structs, ``rpc`` encodes them as they are and derives the schema."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from kukuri_sidecar.figures import Overall, State
-from kukuri_sidecar.rpc.common_types import (
+from kukuri_sidecar.common_types import (
     Address,
     CheckId,
     CheckStatus,
@@ -24,6 +24,7 @@ from kukuri_sidecar.rpc.common_types import (
     TopicIdHex,
     TopicState,
 )
+from kukuri_sidecar.figures import Overall, State
 
 
 class EventHeader(Struct):
@@ -41,11 +42,12 @@ class Event(Struct, tag_field="type"):
     """Base of all events; the tag is the member `type`."""
 
 
-class NodeChangedEvent(Event, tag="node.changed"):
-    """Addresses, relay or network state of this node have changed.
+Emit = Callable[[Event], None]
+"""Receives each event synchronously, on the event loop's thread; it must not block."""
 
-    The fields are the same as in the result of `node.info`. At most one such event is sent per second.
-    """
+
+class NodeStatus(Struct):
+    """The fields that `node.info` and `node.changed` share."""
 
     endpoint_id: Annotated[
         EndpointIdHex, Meta(description="Endpoint id of this node: its public key, by which others know it.")
@@ -83,6 +85,13 @@ class NodeChangedEvent(Event, tag="node.changed"):
     alpns: Annotated[list[str], Meta(description="Protocols (ALPN) that this node accepts.")]
     version: Annotated[str, Meta(description="Version of the sidecar.")]
     api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
+
+
+class NodeChangedEvent(NodeStatus, Event, tag="node.changed"):
+    """Addresses, relay or network state of this node have changed.
+
+    The fields are the same as in the result of `node.info`. At most one such event is sent per second.
+    """
 
 
 class PeerStateEvent(Event, tag="peer.state"):

@@ -1,36 +1,27 @@
-"""State kept across restarts: topics, peers' addresses, opinions of peers, bans, and the newest records seen.
-
-The files are small and readable only by their owner, as topics have secrets. They are caches: a damaged entry
-is left out, and a file damaged as a whole is started anew; both are reported, and the old file is kept aside.
-Fields of newer versions are preserved. The identity is stored elsewhere.
-"""
+"""State kept across restarts: topics, peers' addresses, opinions, bans, and the newest records seen."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Sequence
-from typing import Annotated, Literal, TypeAlias, TypeVar
+from typing import Annotated, Literal
 
 import anyio
-import msgspec
 from msgspec import Meta, Struct
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.opinions import MAX_OPINIONS, Opinion, Opinions
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.reputation import Reputation
-from kukuri_sidecar.node.rendezvous.search import Plan
-from kukuri_sidecar.node.storage.entries import Entries, Entry, without_unreadable
-from kukuri_sidecar.node.storage.profile import Profile, aside
-from kukuri_sidecar.node.storage.unknown_fields import strangers, with_strangers
-from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.storage.entries import Entries, Entry
+from kukuri_sidecar.node.storage.state_files import VERSION, HexId, StateFiles
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, MAX_RATED, Ban, Fault
 from kukuri_sidecar.wire.addr import HostPort
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 
 TOPICS_FILE = "topics.json"
@@ -38,62 +29,14 @@ PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
-VERSION: Literal[1] = 1  # of every file; files of other versions are not read
 MAX_TOPICS = 1024  # the most that limits.topics allows
 MAX_PEERS = 1024  # the limit that `persist_peers` documents
 MAX_RECORDS = 1_000  # node.discovery.freshness
 MAX_PEER_AGE_MS = 30 * 24 * 3600 * 1000
-MAX_MEMBERS_PER_TOPIC = 64
 MS_PER_S = 1000
 SAVE_INTERVAL_S = 5.0  # what a crash may lose; a write happens only after a change
 
-HexId: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
-
 _log = logging.getLogger(__name__)
-
-
-class RememberedPlan(Struct, frozen=True):
-    """How a topic finds its members. The secret must stay private: with it, others could find them too."""
-
-    schemes: Annotated[list[Scheme], Meta(max_length=3)]
-    secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    third_scheme: Scheme | None = None  # older versions drop every topic when one has three ``schemes``
-
-    def __repr__(self) -> str:
-        return f"RememberedPlan({self.schemes})"
-
-    @classmethod
-    def of(cls, plan: Plan) -> RememberedPlan:
-        """Convert ``plan`` for writing."""
-        return cls(list(plan.schemes[:2]), plan.secret, *plan.schemes[2:])
-
-    @property
-    def plan(self) -> Plan:
-        """The stored plan."""
-        third = () if self.third_scheme is None else (self.third_scheme,)
-        return Plan((*self.schemes, *third), self.secret_b64)
-
-
-class RememberedTopic(Entry, frozen=True):
-    """A topic to join again, with its last known members."""
-
-    topic_id: HexId
-    name: str | None
-    mode: Mode
-    max_message_bytes: Annotated[int, Meta(ge=512, le=1_048_576)]
-    members: Entries[HexId] = msgspec.field(default_factory=list)
-    rendezvous: RememberedPlan | None = None  # None: the configured schemes
-    is_paused: bool = False  # joined only when the application asks for it
-
-    @property
-    def id(self) -> TopicId:
-        """The topic id."""
-        return TopicId.from_hex(self.topic_id)
-
-    @property
-    def member_ids(self) -> tuple[EndpointId, ...]:
-        """The members."""
-        return tuple(EndpointId.from_hex(member) for member in self.members[:MAX_MEMBERS_PER_TOPIC])
 
 
 class RememberedPeer(Entry, frozen=True):
@@ -229,18 +172,8 @@ class _RecordsFile(Struct):
     records: Entries[RememberedRecord]
 
 
-_FileT = TypeVar("_FileT", bound=Struct)
-
-
-class Memory:
-    """Reads each file once, and writes it when its content has changed. Blocks on the disk: use a thread."""
-
-    def __init__(self, profile: Profile) -> None:
-        self._profile = profile
-        self._written: dict[str, bytes] = {}
-        self._strangers: dict[str, dict[str, object]] = {}
-        self._damaged: set[str] = set()  # partly damaged files, copied before the next write
-        self.warnings: list[str] = []
+class Memory(StateFiles):
+    """The files of topics, peers, opinions, bans and records."""
 
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
@@ -288,56 +221,6 @@ class Memory:
     def save_records(self, records: Iterable[RememberedRecord]) -> None:
         """Replace the timestamps of records, the newest last. Raises StorageError when the write fails."""
         self.save(RECORDS_FILE, _RecordsFile(VERSION, list(records)[-MAX_RECORDS:]))
-
-    def load(self, name: str, type_: type[_FileT]) -> _FileT | None:
-        """Return a file's content without unreadable entries.
-
-        Returns None when the file does not exist or is damaged as a whole. Damage is added to ``warnings``.
-        """
-        try:
-            data = self._profile.read(name)
-            if data is None:
-                return None
-            content = msgspec.json.decode(data)
-            file, reasons = without_unreadable(content, type_)
-            unknown = strangers(content, file)
-        except (StorageError, msgspec.MsgspecError, RecursionError):
-            self._begin_anew(name)
-            return None
-        self._written[name] = data
-        if unknown:
-            self._strangers[name] = unknown
-        if reasons:
-            self._damaged.add(name)
-            self._warn(
-                f"{name}: {len(reasons)} damaged entries left out ({reasons[0]}); "
-                f"the file as it was is kept as {aside(name)} when it is written again"
-            )
-        return file
-
-    def save(self, name: str, file: Struct) -> None:
-        """Replace a file if its content has changed. Raises StorageError when the write fails."""
-        unknown = self._strangers.get(name)
-        content = with_strangers(msgspec.to_builtins(file), unknown) if unknown else file
-        data = msgspec.json.encode(content) + b"\n"
-        if self._written.get(name) == data:
-            return
-        if name in self._damaged:
-            self._profile.write(aside(name), self._written[name])
-            self._damaged.remove(name)
-        self._profile.write(name, data)
-        self._written[name] = data
-
-    def _begin_anew(self, name: str) -> None:
-        try:
-            kept = self._profile.set_aside(name)
-            self._warn(f"{name} was damaged; it is kept as {kept} and a new one is begun")
-        except StorageError as exc:
-            self._warn(f"{name} is damaged: {exc.message}")
-
-    def _warn(self, text: str) -> None:
-        self.warnings.append(text)
-        _log.warning("%s", text)
 
 
 class Keeper:

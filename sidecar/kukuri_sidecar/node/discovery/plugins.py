@@ -19,10 +19,11 @@ from anyio import from_thread
 from anyio.from_thread import BlockingPortal
 from anyio.lowlevel import EventLoopToken, current_token
 
+from kukuri_sidecar.common_types import ProviderKind
 from kukuri_sidecar.errors import InternalError, SidecarError
+from kukuri_sidecar.events import ProviderRequestEvent
+from kukuri_sidecar.node.discovery.installed import EntryPoint
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider, Sink
-from kukuri_sidecar.node.events import ProviderAsked, ProviderKind
-from kukuri_sidecar.node.providers.installed import EntryPoint
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, is_relay_url
 from kukuri_sidecar.wire.endpoint_info import EndpointData
@@ -39,19 +40,19 @@ STOP_PATIENCE_S = 0.1  # for a plugin's cleanup when the node stops
 _log = logging.getLogger(__name__)
 
 
-async def run_plugins(entries: Iterable[EntryPoint], desk: ProviderRegistry, own_id: EndpointId) -> None:
+async def run_plugins(entries: Iterable[EntryPoint], registry: ProviderRegistry, own_id: EndpointId) -> None:
     """Load the plugins and let them answer questions until cancelled."""
     async with anyio.create_task_group() as tasks:
         for entry in entries:
-            tasks.start_soon(Plugin(entry, desk, own_id).run)
+            tasks.start_soon(Plugin(entry, registry, own_id).run)
 
 
 class Plugin:
     """One plugin, from its import to the end of the node. Its errors are logged."""
 
-    def __init__(self, entry: EntryPoint, desk: ProviderRegistry, own_id: EndpointId) -> None:
+    def __init__(self, entry: EntryPoint, registry: ProviderRegistry, own_id: EndpointId) -> None:
         self._entry = entry
-        self._desk = desk
+        self._registry = registry
         self._own_id = own_id
         self._name = PREFIX + entry.name
         self._unheard = 0
@@ -66,19 +67,19 @@ class Plugin:
                 kinds.append("publish")
             async with anyio.create_task_group() as tasks:
 
-                def ask(asked: ProviderAsked) -> bool:
+                def ask(asked: ProviderRequestEvent) -> bool:
                     if self._unheard >= MAX_UNHEARD:
                         return False
                     self._unheard += 1
                     tasks.start_soon(self._answer, portal, provider, asked)
                     return True
 
-                self._desk.register(self._name, kinds, ask)
+                self._registry.register(self._name, kinds, ask)
                 _log.info("%s answers", self._name)
                 await anyio.sleep_forever()
         except Exception:  # a plugin's bug ends only the plugin
             _log.exception("%s cannot be used", self._name)
-            self._desk.unregister(self._name)
+            self._registry.unregister(self._name)
         finally:
             with anyio.move_on_after(STOP_PATIENCE_S, shield=True):
                 await portal.call_async(partial(portal.stop, cancel_remaining=True), abandon_on_cancel=True)
@@ -90,11 +91,11 @@ class Plugin:
         return provider
 
     async def _answer(
-        self, portal: BlockingPortal, provider: DiscoveryProvider, asked: ProviderAsked
+        self, portal: BlockingPortal, provider: DiscoveryProvider, asked: ProviderRequestEvent
     ) -> None:
         """Have the plugin's loop answer one question; an answer after the timeout is dropped."""
         failure: SidecarError | None = None
-        with anyio.move_on_after(asked.timeout_s):
+        with anyio.move_on_after(asked.timeout_ms / 1000):
             try:
                 await portal.call_async(self._work, provider, asked, current_token(), abandon_on_cancel=True)
             except SidecarError as exc:
@@ -102,16 +103,18 @@ class Plugin:
             except Exception:  # the next question may succeed
                 _log.exception("%s failed", self._name)
                 failure = InternalError(f"{self._name} failed; the log says how")
-            self._desk.respond(asked.request_id, (), failure=failure)
+            self._registry.respond(asked.request_id, (), failure=failure)
 
-    async def _work(self, provider: DiscoveryProvider, asked: ProviderAsked, ours: EventLoopToken) -> None:
+    async def _work(
+        self, provider: DiscoveryProvider, asked: ProviderRequestEvent, ours: EventLoopToken
+    ) -> None:
         """Run one question in the plugin's loop; pass each result to the node's loop, which validates it."""
         from_thread.run_sync(self._has_begun, token=ours)
         if isinstance(provider, Sink) and asked.kind == "publish":
             ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()  # (): withdraw our record
             await provider.publish(EndpointData(*ours_now))
             return
-        finds = cast("AsyncGenerator[Discovered]", provider.resolve(asked.endpoint_id))
+        finds = cast("AsyncGenerator[Discovered]", provider.resolve(EndpointId.from_hex(asked.endpoint_id)))
         async with aclosing(finds):
             async for found in finds:
                 if not from_thread.run_sync(self._take, asked, found, token=ours):
@@ -120,11 +123,11 @@ class Plugin:
     def _has_begun(self) -> None:
         self._unheard = 0  # the plugin responds; questions that timed out meanwhile will never start
 
-    def _take(self, asked: ProviderAsked, found: Discovered) -> bool:
+    def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:
         """Validate and forward a result; return False if the question is closed."""
         hosts = tuple(HostPort.parse(str(HostPort(*address))) for address in found.addresses)
         relays = tuple(url for url in found.relay_urls if is_relay_url(url))
-        return self._desk.respond(
+        return self._registry.respond(
             asked.request_id, [PeerHint(found.endpoint_id, hosts, relays)], is_last=False
         )
 

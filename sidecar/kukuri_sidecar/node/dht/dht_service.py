@@ -1,0 +1,63 @@
+"""The DHT as a service of the node: it follows the configuration and the node's sockets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import dht_config, uses_dht
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.dht.memory import Saved
+from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
+from kukuri_sidecar.node.transport import Transport
+from kukuri_sidecar.wire.addr import SocketAddr
+
+
+class DhtService(Service):
+    """Runs ``dht`` on the sockets of the QUIC endpoint while the configuration enables it."""
+
+    def __init__(self, context: NodeContext, transport: Transport, saved: Saved) -> None:
+        self._context = context
+        self._endpoint = transport.endpoint
+        self.dht = Dht(
+            config=dht_config(context.config),
+            bootstrap=context.config.dht.bootstrap_nodes,
+            timer_queue=context.timer_queue,
+            rng=context.rng,
+            send=transport.endpoint.send_datagrams,
+            on_public_address=context.check_addresses,
+            saved=saved,
+        )
+        transport.dht_datagrams.connect(self.dht.datagrams)
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Take part in the DHT until cancelled."""
+        await self.dht.run(self._sockets(), task_status=task_status)
+
+    def configure(self, config: Config) -> None:
+        """Join, leave or change the DHT, and tell the services that use it."""
+        is_replaced = self.dht.configure(dht_config(config), config.dht.bootstrap_nodes)
+        is_rebound = self.dht.rebind(self._sockets())
+        if is_replaced:
+            self._context.network_changed(NetworkChange.DHT_RESTARTED | NetworkChange.DHT_REPLACED)
+        elif is_rebound:
+            self._context.network_changed(NetworkChange.DHT_RESTARTED)
+
+    def network_changed(self, change: NetworkChange) -> None:
+        """Refresh the routing tables and our public address."""
+        if change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED):
+            self.dht.network_changed()
+
+    def fill(self) -> Fill:
+        """Return the bounds of the DHT."""
+        return self.dht.fill()
+
+    def observable(self) -> Sequence[str]:
+        """Say what DHT nodes and name servers see."""
+        return self.dht.observable if self.dht.is_on else ()
+
+    def _sockets(self) -> Sequence[SocketAddr]:
+        return self._endpoint.bound if uses_dht(self._context.config) else ()

@@ -1,0 +1,103 @@
+"""Discovery as a service of the node: it runs the configured sources and the installed plugins."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Protocol, cast
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.discovery.discovery import Discovery
+from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.discovery.installed import installed
+from kukuri_sidecar.node.discovery.local_topics import LocalTopics
+from kukuri_sidecar.node.discovery.provider import Policy
+from kukuri_sidecar.node.discovery.sources import SourceContext, wanted_sources
+from kukuri_sidecar.node.providers.registry import ProviderRegistry
+from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.endpoint_info import EndpointData
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.discovery.local import LocalNetwork
+
+
+class _OwnEndpoint(Protocol):
+    def addresses(self) -> tuple[SocketAddr, ...]: ...
+    def data(self, policy: Policy) -> EndpointData: ...
+
+
+class DiscoveryService(Discovery, Service):
+    """A ``Discovery`` whose sources follow the configuration and the registered providers."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        own: _OwnEndpoint,
+        dht: Dht,
+        providers: ProviderRegistry,
+        nearby: LocalTopics,
+        freshness: Freshness,
+    ) -> None:
+        super().__init__(own.data, emit=context.emit, rng=context.rng, instants=Instants(context.wall_ms))
+        self._context = context
+        self._shared = SourceContext(
+            identity=context.secret,
+            dht=dht,
+            providers=providers,
+            freshness=freshness,
+            own_addresses=own.addresses,
+            nearby=nearby,
+            timer_queue=context.timer_queue,
+            tallies=self.tallies,
+            emit=context.emit,
+            rng=context.rng,
+            wall_ms=context.wall_ms,
+        )
+        self._select_sources()
+        providers.on_change.connect(self._select_sources)
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Keep sources and plugins alive until cancelled."""
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(self._run_plugins)
+            await super().run(task_status=task_status)
+
+    def configure(self, config: Config) -> None:
+        """Start, stop or replace sources; unchanged ones keep running."""
+        self._select_sources()
+
+    def network_changed(self, change: NetworkChange) -> None:
+        """Publish our record again where it is outdated or lost."""
+        if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
+            self.addresses_changed()
+        if change & (NetworkChange.UDP_RETURNED | NetworkChange.DHT_REPLACED):
+            self.forgotten("dht")
+
+    def fill(self) -> Fill:
+        """Return the bounds of remembered records."""
+        local = self.local_network
+        return self._shared.freshness.fill() | (local.fill() if local else {})
+
+    def observable(self) -> Sequence[str]:
+        """Say who sees our lookups."""
+        _, seen = self.disclosed()
+        return seen
+
+    @property
+    def local_network(self) -> LocalNetwork | None:
+        """The source for the local network, if it is enabled."""
+        return cast("LocalNetwork | None", self.provider("local"))
+
+    def _select_sources(self) -> None:
+        self.use(wanted_sources(self._context.config, self._shared))
+
+    async def _run_plugins(self) -> None:
+        if entries := await anyio.to_thread.run_sync(installed):
+            from kukuri_sidecar.node.discovery.plugins import run_plugins
+
+            await run_plugins(entries, self._shared.providers, self._context.secret.endpoint_id)

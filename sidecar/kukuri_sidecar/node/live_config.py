@@ -1,0 +1,72 @@
+"""Live configuration change: first everything that can fail, then an update of every service."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import anyio
+
+from kukuri_sidecar.net.quic import QuicEndpoint
+from kukuri_sidecar.net.udp import UdpSockets
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.layers import Layer
+from kukuri_sidecar.node.config.lower_layers import (
+    binds,
+    cannot_bind,
+)
+from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.service import NetworkChange, NodeContext
+
+
+@dataclass(frozen=True, slots=True)
+class Configured:
+    """Dotted fields that ``configure`` changed, and whether the profile stores them."""
+
+    changed: tuple[str, ...]
+    is_persisted: bool
+
+
+class LiveConfig:
+    """Changes the configuration of a running node. No change happens while ``lock`` is held."""
+
+    def __init__(self, context: NodeContext, settings: Settings, endpoint: QuicEndpoint) -> None:
+        self.lock = anyio.Lock()
+        self._context = context
+        self._settings = settings
+        self._endpoint = endpoint
+
+    async def apply(self, patch: Layer, *, persist: bool = False, dry_run: bool = False) -> Configured:
+        """Apply the whole patch or, if an error occurs, nothing.
+
+        Raises InvalidConfig (also for an address that cannot be bound), EnvLocked and StorageError.
+        """
+        async with self.lock:
+            change = self._settings.propose(patch, persist=persist)
+            if dry_run:
+                return Configured(change.changed, is_persisted=False)
+            sockets = self._bind(change.effective.config)
+            try:
+                is_persisted = persist and await anyio.to_thread.run_sync(self._settings.save, change)
+            except BaseException:
+                self._endpoint.release(sockets)
+                raise
+            self._settings.accept(change)
+            self._update_services(sockets)
+            return Configured(change.changed, is_persisted)
+
+    async def change_port(self) -> None:
+        """Switch to new ports where port 0 is configured. Raises InvalidConfig if none can be bound."""
+        async with self.lock:
+            self._update_services(self._bind(self._settings.config, anew=True))
+
+    def _bind(self, config: Config, *, anew: bool = False) -> UdpSockets:
+        try:
+            return self._endpoint.bind(*binds(config), anew=anew)
+        except OSError as exc:
+            raise cannot_bind(exc) from exc
+
+    def _update_services(self, sockets: UdpSockets) -> None:
+        has_moved = self._endpoint.move(sockets)
+        self._context.configure(self._settings.config)
+        if has_moved:
+            self._context.network_changed(NetworkChange.REBOUND)

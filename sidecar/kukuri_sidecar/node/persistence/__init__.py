@@ -1,0 +1,1 @@
+"""What the node remembers between runs: the formats of the state files, restoring and saving."""

@@ -1,0 +1,95 @@
+"""The services that restore the state of the last run and save that of this one."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.dht.memory import DhtMemory
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.persistence.memory import (
+    Keeper,
+    Memory,
+    held_bans,
+    held_opinions,
+    met_peers,
+    resume_bans,
+    seen_records,
+)
+from kukuri_sidecar.node.persistence.startup_state import StartupState
+from kukuri_sidecar.node.service import NodeContext, Service
+from kukuri_sidecar.node.topics.topics import Topics
+
+
+class Restorer(Service):
+    """Gives peers and topics their state of the last run, or of the node that had the last identity."""
+
+    def __init__(self, context: NodeContext, state: StartupState, peers: PeerPool, topics: Topics) -> None:
+        self._wall_ms = context.wall_ms
+        self._state = state
+        self._peers = peers
+        self._topics = topics
+        peers.opinions.restore(state.opinions.items())
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Resume the bans, dial the kept peers and join the remembered topics."""
+        state, peers = self._state, self._peers
+        resume_bans(state.bans, peers.reputation, self._wall_ms)
+        peers.on_opinion()
+        peers.keep(state.kept)
+        for endpoint_id in state.wanted:
+            peers.want(endpoint_id, for_host=True)
+        for topic in state.topics:
+            await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
+        task_status.started()
+
+
+class Autosave(Service):
+    """Saves the state in the profile at intervals and at the end. It has to start after ``Restorer``."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        files: Memory,
+        state: StartupState,
+        peers: PeerPool,
+        topics: Topics,
+        dht: Dht,
+    ) -> None:
+        self._dht = dht
+        self._has_started = False
+        self.keeper = Keeper(
+            files,
+            topics.remembered,
+            partial(met_peers, state.book, peers),
+            partial(seen_records, state.freshness),
+            partial(held_opinions, peers.opinions),
+            partial(held_bans, peers.reputation, context.wall_ms),
+        )
+        self.dht_memory = DhtMemory(files, context.config.dht.bootstrap_nodes)
+        self.configure(context.config)
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Save at intervals until cancelled."""
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(self.keeper.run)
+            tasks.start_soon(self.dht_memory.run, self._dht.saved)
+            self._has_started = True
+            task_status.started()
+
+    async def stop(self, deadline: float) -> None:
+        """Save for the last time, before the topics are left."""
+        if self._has_started:  # else an incomplete list would replace the saved topics
+            await self.keeper.save()
+            self.keeper.is_on = False
+        await self.dht_memory.save(self._dht.saved)
+
+    def configure(self, config: Config) -> None:
+        """Switch the saving of peers and of the DHT table on or off."""
+        self.keeper.is_on = config.persist_peers
+        self.dht_memory.is_on = config.dht.persist_table
+        self.dht_memory.moved(config.dht.bootstrap_nodes)

@@ -1,0 +1,48 @@
+"""What a node starts with, from its profile or from the node that it replaces."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.discovery.freshness import Freshness
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.peers.opinions import Opinion
+from kukuri_sidecar.node.persistence.memory import Memory, RememberedBan
+from kukuri_sidecar.node.storage import identity
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.remembered import RememberedTopic
+from kukuri_sidecar.proto.dht.saved import SavedNode
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.keys import SecretKey
+
+
+@dataclass(frozen=True, slots=True)
+class Opened:
+    """What was found when the profile was opened."""
+
+    identity: identity.Origin
+    locked: tuple[str, ...]
+    warnings: tuple[str, ...]
+    restored_topics: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartupState:
+    """Everything that a node knows before it connects to the first peer."""
+
+    secret: SecretKey
+    settings: Settings
+    opened: Opened
+    profile: Profile | None
+    files: Memory | None
+    book: AddressBook
+    freshness: Freshness
+    opinions: Mapping[EndpointId, Opinion]
+    bans: Sequence[RememberedBan]
+    dht: Mapping[bool, SavedNode]  # key: is it IPv6?
+    topics: Sequence[RememberedTopic]
+    transient_topics: frozenset[str] = frozenset()  # ids of topics that a restart does not restore
+    wanted: tuple[EndpointId, ...] = ()  # peers that the host wants connected
+    kept: tuple[EndpointId, ...] = ()  # peers to dial in every later run too

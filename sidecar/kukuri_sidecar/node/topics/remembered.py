@@ -1,0 +1,61 @@
+"""A topic as the profile stores it."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+
+from kukuri_sidecar.node.config.fields import Scheme
+from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.storage.entries import Entries, Entry
+from kukuri_sidecar.node.storage.state_files import HexId
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+MAX_MEMBERS_PER_TOPIC = 64
+
+
+class RememberedPlan(Struct, frozen=True):
+    """How a topic finds its members. The secret must stay private: with it, others could find them too."""
+
+    schemes: Annotated[list[Scheme], Meta(max_length=3)]
+    secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
+    third_scheme: Scheme | None = None  # older versions drop every topic when one has three ``schemes``
+
+    def __repr__(self) -> str:
+        return f"RememberedPlan({self.schemes})"
+
+    @classmethod
+    def of(cls, plan: Plan) -> RememberedPlan:
+        """Convert ``plan`` for writing."""
+        return cls(list(plan.schemes[:2]), plan.secret, *plan.schemes[2:])
+
+    @property
+    def plan(self) -> Plan:
+        """The stored plan."""
+        third = () if self.third_scheme is None else (self.third_scheme,)
+        return Plan((*self.schemes, *third), self.secret_b64)
+
+
+class RememberedTopic(Entry, frozen=True):
+    """A topic to join again, with its last known members."""
+
+    topic_id: HexId
+    name: str | None
+    mode: Mode
+    max_message_bytes: Annotated[int, Meta(ge=512, le=1_048_576)]
+    members: Entries[HexId] = msgspec.field(default_factory=list)
+    rendezvous: RememberedPlan | None = None  # None: the configured schemes
+    is_paused: bool = False  # joined only when the application asks for it
+
+    @property
+    def id(self) -> TopicId:
+        """The topic id."""
+        return TopicId.from_hex(self.topic_id)
+
+    @property
+    def member_ids(self) -> tuple[EndpointId, ...]:
+        """The members."""
+        return tuple(EndpointId.from_hex(member) for member in self.members[:MAX_MEMBERS_PER_TOPIC])

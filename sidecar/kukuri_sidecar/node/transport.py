@@ -1,0 +1,97 @@
+"""The node's QUIC endpoint, with the sockets and relay connections that carry its datagrams."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+
+import anyio
+from anyio.abc import TaskStatus
+
+from kukuri_sidecar.net.proxies import proxy_for
+from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicConfig, QuicEndpoint
+from kukuri_sidecar.net.relay_paths import Datagram, RelayPaths
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.lower_layers import binds, cannot_bind, quic_limits
+from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
+from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
+
+
+class Transport(Service):
+    """Runs ``endpoint`` and ``relays``. Inbound connections are refused until ``accept`` is set."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._config = config = context.config
+        self.accept: Callable[[Connection], ConnectionUser | None] | None = None
+        self.connection_moved: Signal[Connection] = Signal()
+        self.note_received: Signal[Connection, bytes] = Signal()
+        self.dht_datagrams: Signal[list[Datagram]] = Signal()
+        self.relay_changed: Signal[[]] = Signal()
+        relayed: Signal[list[Datagram]] = Signal()
+        self.relays = RelayPaths(
+            context.secret,
+            context.rng,
+            receive=relayed,
+            proxy_for=self._proxy_for,
+            token_for=self._token_for,
+            changed=self.relay_changed,
+        )
+        self.relays.is_on = config.relay.mode != "disabled"
+        self.endpoint = QuicEndpoint(
+            context.secret,
+            QuicConfig(*binds(config), quic_limits(config)),
+            alpns=[GOSSIP_ALPN],
+            accept=self._accept,
+            rng=context.rng,
+            other_datagrams=self.dht_datagrams,
+            relays=self.relays,
+            moved=self.connection_moved,
+            noted=self.note_received,
+        )
+        relayed.connect(self.endpoint.relayed)
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Bind the sockets and serve. Raises InvalidConfig when an address cannot be bound."""
+        async with anyio.create_task_group() as tasks:
+            try:
+                await tasks.start(self.endpoint.run)
+            except OSError as exc:
+                raise cannot_bind(exc) from exc
+            await self.relays.run(task_status=task_status)
+
+    async def stop(self, deadline: float) -> None:
+        """Close all connections."""
+        await self.endpoint.close_all(0, "", max(0.0, deadline - anyio.current_time()))
+
+    def configure(self, config: Config) -> None:
+        """Apply the limits, and close relay connections that were made with other settings."""
+        before, self._config = self._config, config
+        self.endpoint.configure(quic_limits(config))
+        self.relays.is_on = config.relay.mode != "disabled"
+        if not self.relays.is_on:
+            self.endpoint.close_relayed()
+        new, old = ((one.relay.token, one.net.proxy_url) for one in (config, before))
+        if not self.relays.is_on or new != old:
+            self.relays.leave_all()
+
+    def network_changed(self, change: NetworkChange) -> None:
+        """Connect to the relays again from another network."""
+        if NetworkChange.MOVED in change:
+            self.relays.network_changed()
+
+    def fill(self) -> Fill:
+        """Return the bounds of connections and relays."""
+        return self.endpoint.fill() | self.relays.fill()
+
+    def observable(self) -> Sequence[str]:
+        """Name the relays in use."""
+        return [f"{url} sees our IP address and whom we reach through it" for url in self.relays.urls]
+
+    def _accept(self, connection: Connection) -> ConnectionUser | None:
+        return self.accept(connection) if self.accept else None
+
+    def _proxy_for(self, url: str) -> str | None:
+        return proxy_for(url, self._config.net.proxy_url, os.environ)
+
+    def _token_for(self, url: str) -> str | None:
+        return self._config.relay.token if url in self._config.relay.urls else None

@@ -1,0 +1,63 @@
+"""What a method is given: the request in progress, and the interface of the process that serves it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Protocol
+
+from msgspec import Struct
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.events import Event
+    from kukuri_sidecar.node.live_config import Configured
+    from kukuri_sidecar.node.node import Node, ShutdownReport
+    from kukuri_sidecar.node.startup import NodeOptions
+    from kukuri_sidecar.rpc.feed import Feed
+    from kukuri_sidecar.rpc.logs import LogRing
+    from kukuri_sidecar.wire.keys import SecretKey
+
+Id = str | int | float | None
+
+
+class _Server(Protocol):
+    """The members of ``rpc.server.Server`` that methods may use; they are documented there."""
+
+    bundle: bytes | None
+    feed: Feed
+    loop_lag_ms: int
+
+    @property
+    def node(self) -> Node: ...
+    @property
+    def has_node(self) -> bool: ...
+    @property
+    def logs(self) -> LogRing: ...
+    @property
+    def openrpc(self) -> bytes: ...
+    @property
+    def schema_hash(self) -> str: ...
+    def uptime_ms(self) -> int: ...
+    def ask(self, question: Event) -> bool: ...
+    async def initialize(self, make_options: Callable[[], NodeOptions]) -> Node: ...
+    async def configure(self, patch: Mapping[str, object], *, persist: bool, dry_run: bool) -> Configured: ...
+    async def rotate(self, caller: Call, secret: SecretKey) -> Node: ...
+    def shutdown(self, deadline_s: float, caller: Call) -> Awaitable[ShutdownReport | None]: ...
+    def leave(self) -> None: ...
+
+
+class Call(Struct):
+    """A request in progress: its server, its id, and the actions to run once its answer is queued."""
+
+    server: _Server
+    request_id: Id
+    _after: tuple[Callable[[], None], ...] = ()
+
+    def after_answer(self, action: Callable[[], None]) -> None:
+        """Run ``action`` as soon as the answer is queued for stdout, before anything else can be queued."""
+        self._after += (action,)
+
+    def answered(self) -> None:
+        """Run the actions; the dispatcher calls this exactly once."""
+        actions, self._after = self._after, ()
+        for action in actions:
+            action()
