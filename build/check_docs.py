@@ -1,4 +1,4 @@
-"""Find dead references: links, files and `make` commands in documents, documents in source files."""
+"""Fail on dead links, dead citations, unknown `make` commands and an outdated docs/limits.md."""
 
 import re
 import subprocess
@@ -7,62 +7,80 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
-PACKAGE = ROOT / "sidecar" / "kukuri_sidecar"
-FROM = (ROOT, PACKAGE, PACKAGE / "node", ROOT / "host-example" / "tauri")  # where paths may begin
-SOURCES = {".py", ".rs", ".mjs", ".ts", ".sh", ".toml", ".yml", ".spec"}
+import limits_page
+
+BASES = ("", "sidecar/kukuri_sidecar", "sidecar/kukuri_sidecar/node", "host-example/tauri")  # of cited paths
+SOURCES = {".py", ".pyi", ".rs", ".mjs", ".ts", ".sh", ".toml", ".yml", ".spec"}
 LINK = re.compile(r"\]\(([^)\s]+)\)")
-COMMAND = re.compile(r"\bmake ([a-z][a-z-]*)")
-CODE = re.compile(r"`([^`\n]+)`")
-FILE = re.compile(
-    r"[\w.-]+(?:/[\w.-]+)+\.(?:py|md|toml|mjs|rs|sh|json)"
-)  # names without a folder are examples
-DOCUMENT = re.compile(r"(?<![\w/.*-])[\w.][\w./-]*\.md\b")
+FENCED = re.compile(r"^ *(```|~~~).*?^ *\1", re.MULTILINE | re.DOTALL)
+INLINE = re.compile(r"`([^`]+)`")
+# `make` counts only at the start of a shell command, as comments and strings use the word too.
+MAKE = re.compile(r"(?:^|[$;&|(]) *(?:sudo +|time +|\w+=\S+ +)*make +([^\n#;&|)>]*)", re.MULTILINE)
+QUOTED = re.compile(r"\"[^\"]*\"|'[^']*'")
+TARGET = re.compile(r"(?<!\S)[a-z][\w-]*(?!\S)")
+# A file name without a folder is only an example.
+FILE = re.compile(r"[\w.-]+(?:/[\w.-]+)+\.(?:py|toml|mjs|rs|sh|json|yml)\b")
+DOCUMENT = re.compile(r"(?<![\w/.*-])[\w.][\w./-]*\.md(?!\.?\w)(?:#[\w-]+)?")
 
 
-def main() -> int:
-    files = subprocess.run(["git", "ls-files"], cwd=ROOT, check=True, capture_output=True, text=True)
-    dead = [f"{name}: {what}" for name in files.stdout.splitlines() for what in check(ROOT / name)]
-    print(*dead, sep="\n", file=sys.stderr)
-    return bool(dead)
+def main(root: Path) -> int:
+    files = subprocess.run(["git", "ls-files"], cwd=root, check=True, capture_output=True, text=True)
+    problems = [f"{name}: {what}" for name in files.stdout.splitlines() for what in check(root, root / name)]
+    problems += limits_page.drift()
+    sys.stderr.writelines(f"{problem}\n" for problem in problems)
+    return 1 if problems else 0
 
 
-def check(path: Path) -> Iterator[str]:
-    """Yield what the file refers to and does not exist."""
+def check(root: Path, path: Path) -> Iterator[str]:
+    """Yield each reference of the file that leads nowhere."""
+    if not path.exists() or (path.suffix not in {".md", *SOURCES} and path.name != "Makefile"):
+        return
+    text = path.read_text("utf-8")
     if path.suffix == ".md":
-        text = path.read_text("utf-8")
-        yield from (f"link {link}" for link in LINK.findall(text) if not leads_somewhere(path, link))
-        for code in CODE.findall(text):
-            yield from (f"make {name}" for name in COMMAND.findall(code) if name not in commands())
-            if "host-example" not in path.parts:  # its guides name files of the reader's own app
-                yield from (name for name in FILE.findall(code) if not exists(path, name))
-    elif path.suffix in SOURCES or path.name == "Makefile":
-        yield from (name for name in DOCUMENT.findall(path.read_text("utf-8")) if not exists(path, name))
+        prose = FENCED.sub("", text)
+        inline = [code.replace("\n", " ") for code in INLINE.findall(prose)]
+        for link in LINK.findall(prose):
+            if ":" not in link and not exists(path.parent, path.name + link if link[0] == "#" else link):
+                yield f"dead link {link}"
+        for code in (*inline, *(block[0] for block in FENCED.finditer(text))):
+            yield from (f"unknown command make {name}" for name in made(code) if name not in targets(root))
+        cited = DOCUMENT.findall(re.sub(rf"\[[^\]]*{LINK.pattern}", "", text))
+        if not path.is_relative_to(root / "host-example"):  # its guides name files of the reader's own app
+            cited += FILE.findall(" ".join(inline))
+    else:
+        cited = DOCUMENT.findall(text)
+    folders = [path.parent, *(root / base for base in BASES)]
+    for name in cited:
+        is_output = name.startswith(".cache/")
+        if not is_output and not any(exists(folder, name) for folder in folders):
+            yield f"dead citation {name}"
 
 
-def leads_somewhere(path: Path, link: str) -> bool:
-    if ":" in link:  # http: and the like
-        return True
-    name, _, anchor = link.partition("#")
-    target = path.parent / name if name else path
-    return target.exists() and (not anchor or anchor in anchors(target))
+def made(code: str) -> Iterator[str]:
+    """Yield the targets of every `make` command in the code."""
+    for arguments in MAKE.findall(code):
+        yield from TARGET.findall(QUOTED.sub("", arguments))
+        yield from (f"bench-{name}" for name in re.findall(r"\bbench NAME=([a-z-]+)", arguments))
+
+
+def exists(folder: Path, reference: str) -> bool:
+    name, _, anchor = reference.partition("#")
+    return (folder / name).exists() and (not anchor or anchor in anchors(folder / name))
 
 
 @cache
 def anchors(document: Path) -> set[str]:
-    """The names that GitHub gives to headings."""
-    headings = re.findall(r"^#+ +(.*)", document.read_text("utf-8"), re.MULTILINE)
+    """Return the names that GitHub gives to headings."""
+    headings = re.findall(r"^#+ +(.*)", FENCED.sub("", document.read_text("utf-8")), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def exists(path: Path, name: str) -> bool:
-    return any((folder / name).exists() for folder in (path.parent, *FROM))
-
-
 @cache
-def commands() -> set[str]:
-    return set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE))
+def targets(root: Path) -> set[str]:
+    rules = re.findall(r"^([\w -]+):(?!=)", (root / "Makefile").read_text("utf-8"), re.MULTILINE)
+    return set(" ".join(rules).split())
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.path.insert(0, str(limits_page.ROOT / "sidecar"))
+    sys.exit(main(Path.cwd()))

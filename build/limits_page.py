@@ -1,0 +1,88 @@
+"""Write docs/limits.md: the text of limits.md.in with the values that the code has.
+
+A placeholder names a constant (``{rpc/feed.py MAX_EVENTS}``), a configuration field (``{limits.topics}``) or
+an option of ``serve`` (``{relay --max-clients}``). It may end in a key of ``UNITS``, such as ``:bytes``.
+"""
+
+import argparse
+import dataclasses
+import importlib
+import re
+import sys
+from collections.abc import Callable
+from operator import attrgetter
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).parents[1]
+TEMPLATE = ROOT / "build" / "limits.md.in"
+PAGE = ROOT / "docs" / "limits.md"
+COMMAND = ".venv/bin/python build/limits_page.py"
+PLACEHOLDER = re.compile(r"\{(?:([\w/.-]+) )?([\w.-]+)(?::(\w+))?\}")
+SIZES = {"MiB": 1 << 20, "KiB": 1 << 10}
+TIMES = {"days": 86_400, "h": 3_600, "min": 60}
+UNITS: dict[str | None, Callable[[Any], str]] = {
+    None: lambda value: f"{value:,.12g}",
+    "count": lambda values: str(len(values)),
+    "bytes": lambda value: scaled(value, SIZES, "bytes"),
+    "s": lambda value: scaled(value, TIMES, "s"),
+    "ms": lambda value: scaled(value / 1000, TIMES, "s"),
+}
+
+
+def scaled(value: float, units: dict[str, int], smallest: str) -> str:
+    """Format the value in the largest unit that divides it, so that nothing is rounded."""
+    unit = next((unit for unit, size in units.items() if value % size == 0), smallest)
+    return f"{value / units.get(unit, 1):,.12g} {unit}"
+
+
+def value_of(place: str | None, name: str) -> object:
+    from kukuri_sidecar.node.config.fields import Config
+    from kukuri_sidecar.serve import add_modes
+
+    if not place:
+        return attrgetter(name)(Config())
+    if name.startswith("--"):
+        parser = argparse.ArgumentParser()
+        add_modes(parser.add_subparsers())
+        return getattr(parser.parse_args(["serve", place]), name[2:].replace("-", "_"))
+    names = vars(importlib.import_module("kukuri_sidecar." + place.removesuffix(".py").replace("/", ".")))
+    classes = filter(dataclasses.is_dataclass, names.values())
+    defaults = {field.name: field.default for one in classes for field in dataclasses.fields(one)}
+    return (defaults | names)[name]
+
+
+def filled(placeholder: re.Match[str]) -> str:
+    place, name, unit = placeholder.groups()
+    try:
+        return UNITS[unit](value_of(place, name))
+    except (AttributeError, KeyError, ModuleNotFoundError) as exc:
+        raise LookupError(f"build/{TEMPLATE.name}: the code has no {placeholder[0]}") from exc
+
+
+def row(line: str) -> str:
+    """Fill in the placeholders, and append a cell that says where their values are set."""
+    names: dict[str, list[str]] = {}
+    for place, name, _ in PLACEHOLDER.findall(line):
+        names.setdefault(f" in `{place}`" if place.endswith(".py") else "", []).append(f"`{name}`")
+    cell = "; ".join(", ".join(group) + where for where, group in names.items())
+    return f"{PLACEHOLDER.sub(filled, line)} {cell} |" if names else line
+
+
+def render() -> str:
+    """Return the page. Raises LookupError for a placeholder that the code does not have."""
+    head = f"<!-- Generated from build/{TEMPLATE.name} and the code by `{COMMAND}`. -->"
+    return "\n".join([head, *map(row, TEMPLATE.read_text("utf-8").splitlines()), ""])
+
+
+def drift() -> list[str]:
+    """Return what to do if the page no longer agrees with the code."""
+    try:
+        return [] if PAGE.read_text("utf-8") == render() else [f"docs/limits.md: outdated, run {COMMAND}"]
+    except LookupError as exc:
+        return [str(exc)]
+
+
+if __name__ == "__main__":
+    sys.path.insert(0, str(ROOT / "sidecar"))
+    PAGE.write_text(render(), "utf-8")
