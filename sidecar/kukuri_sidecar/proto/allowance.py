@@ -16,7 +16,7 @@ class Allowance:
     __slots__ = ("_bucket", "_promised", "_total")
 
     def __init__(self, bytes_per_s: float, total: int) -> None:
-        """``total`` is the number of bytes that have passed before."""
+        """``total`` is the current value of the caller's byte counter; earlier bytes are not charged."""
         self._bucket = TokenBucket(bytes_per_s, BURST_S * bytes_per_s)
         self._total = total
         self._promised = 0

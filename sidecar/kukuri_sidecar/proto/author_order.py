@@ -13,7 +13,7 @@ ItemT = TypeVar("ItemT")
 
 HOLD_S = 0.2  # a longer wait would let one lost message delay a conversation
 MAX_HELD = 1_024  # held messages of all authors
-MAX_HELD_BYTES = 4 << 20  # the same, in bytes
+MAX_HELD_BYTES = 4 << 20  # total size of the held messages
 MAX_KEYS = (
     10_000  # keys (author and session) whose next number is known; the least recently used is evicted first
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.core import Rng
 
-MAX_DOUBLINGS = 30  # limits the power; ``most_s`` is reached long before
+MAX_DOUBLINGS = 30  # caps the exponent; the pause reaches ``most_s`` long before
 
 
 def backoff(failures: int, rng: Rng, *, least_s: float, most_s: float) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from math import inf, nextafter
 
-ROUNDING_S = 1e-9  # a smaller debt is a rounding error: the caller has waited as long as it was told to
+ROUNDING_S = 1e-9  # a shorter wait is a floating-point error and counts as no wait
 
 
 class TokenBucket:

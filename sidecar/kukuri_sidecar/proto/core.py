@@ -92,7 +92,7 @@ def sample(rng: Rng, items: Sequence[T], count: int) -> list[T]:
     return pool[:count]
 
 
-STALE_TIMERS = 64  # replaced and cancelled entries that a heap may hold, besides as many as it has live ones
+STALE_TIMERS = 64  # the heap may hold this many more stale entries than live ones
 
 
 class Timers(Generic[T]):

@@ -16,23 +16,23 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_RATED = 4_096  # peers; the least recently active one is forgotten, together with its ban
-KEPT_S = 3_600.0  # after a peer's last activity
+KEPT_S = 3_600.0  # how long a score is kept after the peer's last activity
 
-FADING = 0.9  # faults and merits decay to this share ...
-FADING_S = 10.0  # ... in this time
+FADING = 0.9  # faults and merits are multiplied by this every ``FADING_S``
+FADING_S = 10.0
 PER_MINUTE, MOST_MINUTES = 0.1, 30
 PER_MESSAGE, MOST_MESSAGES = 0.05, 100
 
 BANNED_BELOW = -50.0
-FIRST_BAN_S = 300.0  # doubled each time ...
-LONGEST_BAN_S = 86_400.0  # ... up to this
+FIRST_BAN_S = 300.0  # each further ban lasts twice as long
+LONGEST_BAN_S = 86_400.0
 BAN_SPREAD = 0.25  # random share of the ban's length, either way, so that its end cannot be predicted
 
 
 class Fault(StrEnum):
     """A violation that only a broken or hostile program commits."""
 
-    FLOOD = "flood"  # exceeded its rate for one more second
+    FLOOD = "flood"  # counted once for each second above the rate limit
     MALFORMED = "malformed"  # sent a frame that cannot be decoded
     FALSE_PROMISES = "false_promises"  # announced a message that no peer could deliver
 
@@ -141,7 +141,7 @@ class Score:
         length = min(LONGEST_BAN_S, FIRST_BAN_S * 2.0 ** (times - 1))
         spread = 1 - BAN_SPREAD + 2 * BAN_SPREAD * self._rng.random()
         rating.ban = Ban(fault, now + min(LONGEST_BAN_S, length * spread), times)
-        rating.faults = 0.0  # the ban settles them: the peer starts again afterwards
+        rating.faults = 0.0  # the peer starts without faults after its ban
         return rating.ban
 
     def pardon(self, peer: EndpointId) -> None:

@@ -17,9 +17,9 @@ SLACK_S = 0.1  # queueing delay that the limit allows, so that the path is never
 FLOOR_BYTES = 2_400  # two packets, the minimum congestion window of RFC 9002
 CEILING_BYTES = 1 << 20  # above it the limit has no effect, see MAX_BACKLOG_BYTES in gossip_link
 GROWTH = 1.25
-PAUSE_S = 0.03  # between two measured writes, so that most messages cost nothing extra
-LEAST_S = 0.001  # the shortest time that is believed, whatever ACK delay the peer reports
-TRUST_S = 5.0  # how long the path's minimum is believed while all writes take longer
+PAUSE_S = 0.03  # minimum time between measurements, so that most writes are not measured
+LEAST_S = 0.001  # lower bound of a measured time, whatever ACK delay the peer reports
+TRUST_S = 5.0  # the path's minimum delay is measured again if no write reaches it for this long
 
 
 class SendWindow:
@@ -80,7 +80,8 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
-        if self._usual is not None:  # `hold` was called, perhaps only for a lost packet; the next ones decide
+        # Undo ``hold``: one late write may only mean a lost packet.
+        if self._usual is not None:
             self._rate = self._size / took_s
             self.limit, self._usual = min(self._usual, self._fitting()), None
         is_proof = self._is_alone and self.limit == 0

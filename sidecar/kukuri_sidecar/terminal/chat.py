@@ -52,7 +52,8 @@ class Chat:
 
         if self._is_live:
             sys.stdout.write(CLEAR_LINE)
-        self._screen.print(Text.assemble((plain(head), style), plain(text)), soft_wrap=True)  # can be copied
+        # Soft wrapping adds no line breaks, so a long line can be copied in one piece.
+        self._screen.print(Text.assemble((plain(head), style), plain(text)), soft_wrap=True)
         if self._is_live:
             self.prompt()
 

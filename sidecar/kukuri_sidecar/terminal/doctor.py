@@ -46,7 +46,7 @@ TITLES = {  # of the checks, in display order
     "dns.own_record": "found by DNS",
 }
 
-START_ERRORS = {  # error kind of a failed ``initialize`` -> the check that it answers, and the advice id
+START_ERRORS = {  # maps an error kind of ``initialize`` to the failed check and its advice id
     "profile_in_use": ("profile", "profile_in_use"),
     "identity_corrupt": ("profile", "identity_corrupt"),
     "storage_error": ("profile", "disk_unwritable"),

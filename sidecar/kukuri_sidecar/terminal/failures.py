@@ -26,7 +26,7 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         sys.stderr.write(f"kukuri-sidecar {arguments.command}: {exc}\n")
         return EXIT_INTERNAL_ERROR
     except BrokenPipeError:  # the reader has closed the pipe, as `| head` does
-        sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - else the end of the program complains
+        sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - or the flush at exit would fail again
         return 0
     except KeyboardInterrupt:
         return 0 if arguments.command in ("watch", "chat") else EXIT_INTERRUPTED

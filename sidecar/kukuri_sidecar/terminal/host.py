@@ -35,7 +35,7 @@ class Host:
 
     def __init__(self, arguments: Sequence[str] = (), on_event: OnEvent | None = None) -> None:
         program = [sys.executable, *(() if getattr(sys, "frozen", False) else ("-m", "kukuri_sidecar"))]
-        self._process = subprocess.Popen(  # noqa: S603 - ourselves
+        self._process = subprocess.Popen(  # noqa: S603 - starts this same program
             [*program, "--log-level", "error", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -55,7 +55,7 @@ class Host:
         self, kind: type[BaseException] | None, exc: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Close stdin: the sidecar then leaves its topics and exits."""
-        assert self._process.stdin is not None  # noqa: S101 - a pipe
+        assert self._process.stdin is not None  # noqa: S101 - Popen was given PIPE
         try:
             self._process.stdin.close()
             self._process.wait(LEAVE_S)
@@ -70,7 +70,7 @@ class Host:
             self._last_id = request_id = self._last_id + 1
             self._answers[request_id] = answers
         request = {"jsonrpc": "2.0", "id": request_id, "method": method, "params": params}
-        assert self._process.stdin is not None  # noqa: S101 - a pipe
+        assert self._process.stdin is not None  # noqa: S101 - Popen was given PIPE
         try:
             self._process.stdin.write(json.dumps(request).encode() + b"\n")
             self._process.stdin.flush()
@@ -87,7 +87,7 @@ class Host:
         return result
 
     def _read(self) -> None:
-        assert self._process.stdout is not None  # noqa: S101 - a pipe
+        assert self._process.stdout is not None  # noqa: S101 - Popen was given PIPE
         for line in self._process.stdout:
             message = json.loads(line)
             if message.get("method") == "event":

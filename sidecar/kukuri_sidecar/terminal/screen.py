@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-MARKS = {  # of checks and of health components
+MARKS = {  # symbols for the states of checks and health components
     "ok": ("green", "✔"),
     "warn": ("yellow", "!"),
     "fail": ("red", "✘"),

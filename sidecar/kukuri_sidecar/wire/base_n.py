@@ -15,7 +15,7 @@ ZBASE32 = "ybndrfg8ejkmcpqxot1uwisza345h769"  # z-base-32, as in pkarr's names
 
 _TO_ZBASE32 = str.maketrans(BASE32, ZBASE32)
 _TO_BASE32 = str.maketrans(ZBASE32, BASE32)
-_IMPOSSIBLE_TAILS = frozenset({1, 3, 6})  # lengths modulo 8 that no number of bytes is encoded to
+_IMPOSSIBLE_TAILS = frozenset({1, 3, 6})  # no valid base32 text has these lengths modulo 8
 
 
 def encode_base32(data: bytes) -> str:

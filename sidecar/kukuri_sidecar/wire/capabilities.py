@@ -14,7 +14,7 @@ from enum import IntFlag
 
 from kukuri_sidecar.wire.gossip_messages import IHave, encode
 
-MAX_BYTES = 32  # all nodes of a topic have to forward them
+MAX_BYTES = 32  # kept small, because every node of a topic forwards these bytes
 _MAGIC = b"\xe1SC"
 _VERSION = 1
 

@@ -31,7 +31,7 @@ class NodeInfo(NamedTuple):
 def encode_peer(addr: SocketAddr) -> bytes:
     """Return the 6 or 18 bytes of ``addr``."""
     host, port = addr
-    # This takes 0.5 us, ipaddress 1.6 us, and an answer has eight addresses.
+    # Three times as fast as the ``ipaddress`` module, and it runs eight times per answer.
     packed = addr.packed if ":" in host else bytes(map(int, host.split(".")))
     return packed + port.to_bytes(_PORT_BYTES, "big")
 

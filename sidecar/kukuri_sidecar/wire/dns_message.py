@@ -189,7 +189,7 @@ class Reader:
         """
         labels: list[str] = []
         size, jumps, resume = 1, 0, None
-        limit = self._at  # a pointer must point before the part of the name that it is in: no loops
+        limit = self._at  # pointers must point backwards, which rules out loops
         while (length := self.take(1)[0]) != 0:
             at = self._at - 1
             if length >= _POINTER:

@@ -25,8 +25,8 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import SignedPacket, sign_packet
 
 TTL_S = 30  # iroh's DEFAULT_PKARR_TTL
-MAX_USER_DATA_BYTES = 245  # a TXT string less "user-data="
-MAX_OWN_DNS_BYTES = 500  # so that even mainline's answers, which add 20 nodes, are not fragmented
+MAX_USER_DATA_BYTES = 245  # the 255 bytes of a TXT string, minus "user-data="
+MAX_OWN_DNS_BYTES = 500  # a DHT answer with this record and 20 nodes still needs no IP fragmentation
 
 
 class EndpointData(NamedTuple):

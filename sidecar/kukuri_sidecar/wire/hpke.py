@@ -32,7 +32,7 @@ _BASE_MODE = b"\x00"
 _NONCE_BYTES = 12
 _LENGTH = KEY_BYTES.to_bytes(8, "little")
 _HEADER_BYTES = len(_LENGTH) + KEY_BYTES
-_INFO = b"arbitrary_info_bytes"  # sic: constants of the crate
+_INFO = b"arbitrary_info_bytes"  # the Rust crate really uses these placeholder strings
 _ASSOCIATED_DATA = b"arbitrary_seal_bytes"
 
 

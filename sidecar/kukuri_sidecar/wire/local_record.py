@@ -225,9 +225,9 @@ class _Answers:
     """Combines the records of one message."""
 
     def __init__(self) -> None:
-        self._services: dict[str, list[tuple[str, int]]] = {}  # target -> owners and ports
-        self._addresses: dict[str, dict[SocketAddr, None]] = {}  # by owner
-        self._texts: dict[str, list[bytes]] = {}  # the same
+        self._services: dict[str, list[tuple[str, int]]] = {}  # host name -> (service name, port)
+        self._addresses: dict[str, dict[SocketAddr, None]] = {}  # by host name
+        self._texts: dict[str, list[bytes]] = {}  # TXT strings by service name
         self._ended: dict[str, None] = {}
 
     def answer(self, reader: Reader) -> None:

@@ -19,7 +19,7 @@ _MAPPED = struct.Struct("!HHI")  # internal port, external port, lifetime
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The router refused the request. ``result`` is the result code (section 3.5)."""
+    """The router refused the request. ``result`` is the result code (RFC 6886 section 3.5)."""
 
     result: int
 
@@ -46,7 +46,7 @@ Response = Refusal | ExternalAddress | Mapping
 def encode_request(port: int, lifetime_s: int, wanted_port: int) -> bytes:
     """Return a request to forward UDP to our ``port``.
 
-    With 0 for both other arguments it deletes the mapping (section 3.4).
+    With 0 for both other arguments it deletes the mapping (RFC 6886 section 3.4).
     """
     return _REQUEST.pack(VERSION, _MAP_UDP, 0, port, wanted_port, lifetime_s)
 

@@ -23,7 +23,7 @@ _MAP = struct.Struct("!12sB3xHH16s")  # nonce, protocol, internal port, external
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """The router's answer. If ``result`` is not 0 (section 7.4), the other fields are meaningless."""
+    """The router's answer. If ``result`` is not 0 (RFC 6887 section 7.4), the other fields are invalid."""
 
     result: int
     lifetime_s: int
@@ -60,5 +60,5 @@ def decode_response(data: bytes) -> Mapping:
 
 
 def _packed(host: str) -> bytes:
-    """Return an IPv4 address as an IPv4-mapped IPv6 address, which PCP requires (section 5)."""
+    """Return an IPv4 address as an IPv4-mapped IPv6 address, which PCP requires (RFC 6887 section 5)."""
     return bytes(10) + b"\xff\xff" + ipaddress.IPv4Address(host).packed

@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.postcard import (
 MAX_OWN_ADDRESSES = 8
 MAX_OWN_BYTES = 256
 MAX_EXTENSION_BYTES = 32
-MAX_KEPT_ADDRESSES = 32  # of a peer; our limit: a host with many interfaces has 20
+MAX_KEPT_ADDRESSES = 32  # per peer; a host with many interfaces has about 20
 
 
 class PeerData(NamedTuple):
@@ -45,7 +45,7 @@ def encode_peer_data(relay_url: str | None, addrs: Iterable[SocketAddr], extensi
     """
     if len(extension) > MAX_EXTENSION_BYTES:
         raise LocalProtocolError(f"extension of {len(extension)} bytes")
-    room = MAX_OWN_BYTES - len(extension) - 1  # the count of addresses
+    room = MAX_OWN_BYTES - len(extension) - 1  # one byte holds the number of addresses
     relay = encode_option_bytes(None if relay_url is None else relay_url.encode("ascii"))
     if len(relay) > room:
         relay = encode_option_bytes(None)

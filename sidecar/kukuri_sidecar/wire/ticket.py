@@ -23,9 +23,9 @@ from kukuri_sidecar.wire.postcard import (
 )
 
 TICKET_PREFIX = "endpoint"
-MAX_TICKET_CHARS = 4_096  # our limit, 300 addresses; an iroh node with two relays and 20 addresses takes 800
+MAX_TICKET_CHARS = 4_096  # room for 300 addresses; two relays and 20 addresses take 800 characters
 
-_VARIANT_1 = b"\x00"  # the only one, iroh-tickets 1.0.0 src/endpoint.rs
+_VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
 _RELAY, _IP, _CUSTOM = range(3)  # iroh-base TransportAddr, in its sort order
 _HEX_CHARS = 2 * ID_BYTES
 

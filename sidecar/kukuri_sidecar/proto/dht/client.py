@@ -28,8 +28,9 @@ from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-MAX_LOOKUPS = 64  # at once, started by the owner; each takes up to 100 kB
-MAX_BLAMED = 4  # timeouts in a row that count against contacts; beyond it the network itself may be down
+MAX_LOOKUPS = 64  # concurrent look-ups of the caller; each takes up to 100 kB
+# After this many timeouts in a row our own link may be down, so further ones do not count against contacts.
+MAX_BLAMED = 4
 MAX_SILENT = 8  # silent hosts that are remembered, enough to tell a dead host from a dead network
 SEEDS = 20  # contacts that a look-up starts with: more than k, because some are dead
 
@@ -52,7 +53,7 @@ class Operation:
 
 @dataclass(slots=True)
 class Asked:
-    """Purpose of a query of a look-up."""
+    """Marks a query as part of a look-up."""
 
     operation: Operation
     candidate: Candidate
@@ -60,7 +61,7 @@ class Asked:
 
 @dataclass(slots=True)
 class Wrote:
-    """Purpose of a put or an announce."""
+    """Marks a query as a put or an announce."""
 
     operation: Operation
     write: Write
@@ -102,7 +103,7 @@ class Client:
         self._claimed = 0  # queries that ``_claim`` has allowed and that are about to be sent
         self._is_starved = False  # a query waits because too many are in flight
         self._silence = 0  # timeouts since the last answer of any node
-        self.silent: dict[str, None] = {}  # hosts that were slow since the last answer of any node
+        self.silent: dict[str, None] = {}  # hosts that timed out since any node last answered
 
     @property
     def running(self) -> int:
@@ -211,7 +212,7 @@ class Client:
                 dead.append(transaction)
                 self._counters.timeouts += 1
                 self._silence += 1
-                # If no node answers at all, the fault is ours: the table must survive an unplugged cable.
+                # If no node answers, our own link is probably down: keep the routing table.
                 if transaction.expected is not None and self._silence <= MAX_BLAMED:
                     self._table.fail(transaction.expected, now)
             elif len(self.silent) < MAX_SILENT:
@@ -254,7 +255,8 @@ class Client:
             self._ask_for_nodes(operation, candidate, info, now)
         writes = operation.writes
         if writes is not None and candidate not in writes and candidate in lookup.chosen():
-            self._add_write(operation, candidate)  # answered late, but is closer than other nodes that store
+            # This node answered late, but is close enough to the target to get the write too.
+            self._add_write(operation, candidate)
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:

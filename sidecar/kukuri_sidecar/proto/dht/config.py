@@ -25,7 +25,7 @@ class DhtConfig:
     announce_copies: int = 8
     """Nodes that get an announce, as in libtorrent."""
     spread_regions: int = 12
-    """Distinct /6 networks among the nodes that store an item, as a defence against Sybil nodes."""
+    """An item is stored in at least this many /6 networks, as a defence against Sybil nodes."""
     max_copies: int = 32
     """The maximum number of nodes that get a write, even if Sybil nodes crowd around the target."""
     one_per_network: bool = True

@@ -61,12 +61,15 @@ from kukuri_sidecar.wire.ids import Target
 
 MAX_BOOTSTRAP_ADDRS = 32
 PARTIAL_WALK_QUESTIONS = 16  # query limit of look-ups that only fill the routing table
-MAX_LOOKS = 3  # our limit: pings of ``ProbeConnectivity``; one may get lost, and one host may be dead
+MAX_LOOKS = 3  # pings per ``ProbeConnectivity``: one may get lost, and one host may be dead
 FEW_CONTACTS = 8  # with fewer contacts, bootstrap nodes are queried too
-UNLIKELY = 4  # among honest nodes, the 8 closest are this many times too close in one of 900 look-ups
-STALL_S = 0.2  # after a longer delay of our own event loop, timeouts are extended
+# Nodes this many times closer to a target than expected are probably Sybils. Honest nodes are that close in
+# one of 900 look-ups.
+UNLIKELY = 4
+STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
-_HOME = LookupId(-1)  # our own look-ups have negative ids: this one, and below it those into buckets
+# The look-up of our own id. Bucket refreshes use the other negative ids.
+_HOME = LookupId(-1)
 
 
 class Engine:
@@ -238,7 +241,7 @@ class Engine:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the hosts that did not answer in time, while no other node answered either."""
+        """Some of the hosts that timed out since any node last answered."""
         return tuple(self._client.silent)
 
     def saved(self, now: float) -> SavedNode:

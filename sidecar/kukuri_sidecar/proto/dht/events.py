@@ -156,7 +156,7 @@ class AddNodes:
 
     addrs: tuple[SocketAddr, ...]
     are_bootstrap: bool = False
-    """They replace the bootstrap list, which is queried whenever no other nodes are known."""
+    """Whether the addresses replace the bootstrap list, which is used when no node is known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,7 +236,7 @@ class PeersFound:
 
 @dataclass(frozen=True, slots=True)
 class WriteReport:
-    """Results of the nodes that should store something."""
+    """How the nodes answered a put or an announce."""
 
     stored: int
     conflicts: int
@@ -269,7 +269,7 @@ class LookupReport:
     first_s: float | None
     """Time until the first item or peer was found."""
     first_depth: int | None
-    """Number of hops to the node that had it."""
+    """Number of hops to the node that had the first item or peer."""
     closest: tuple[NodeInfo, ...]
     """Nodes that answered, closest first; after a write, the nodes that stored."""
     write: WriteReport | None = None

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.krpc import TID_BYTES
 
 DEAD_S = 3.0  # libtorrent waits 15 s, mainline 2 s
-MAX_TRANSACTIONS = 512  # slow ones included: three seconds at the send limit, and a reserve
+MAX_TRANSACTIONS = 512  # open queries, slow ones included; more than can be sent within ``DEAD_S``
 
 
 class Fate(Enum):

@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.ids import DhtNodeId, Target
 
 MAX_CANDIDATES = 200  # a look-up among ten million nodes finds about 150
 MAX_QUESTIONS = 250  # limit against invented Sybil nodes; an honest look-up with 60 % dead nodes needs 90
-MAX_NODES_PER_ANSWER = 20  # as in mainline's answers; those of others have 8
+MAX_NODES_PER_ANSWER = 20  # the Rust crate mainline sends 20, other implementations 8
 _UNKNOWN_DISTANCE = 1 << ID_BITS  # of a bootstrap node, whose id is not known yet
 
 
@@ -50,17 +50,17 @@ class Candidate:
         """None for a bootstrap node that has not answered yet."""
         self.distance = distance
         self.depth = depth
-        """Number of hops that led to it."""
+        """Number of hops that led to this node."""
         self.network: str | None = None
-        """The public network for which it is the only candidate."""
+        """The node's public network; a look-up takes only one candidate from each."""
         self.state = State.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
         """The seq of the item that it stores at the target."""
         self.keeps_ours = False
-        """It already stores exactly the item that we are about to write."""
+        """Whether the node already stores the item that we are about to write."""
         self.asked_again = False
-        """It had answered and got a second query."""
+        """Whether the node got a second query after it had answered."""
         self.is_repeated = False
         """The query was sent twice, because the first datagram may be lost."""
 
@@ -86,7 +86,7 @@ class Goal:
         """Number of answering nodes that is always enough, even if ``beyond`` or ``regions`` is not
         reached."""
         self.beyond = beyond
-        """Continue to this distance, where an honest network has its k-th node."""
+        """Continue at least to this distance from the target, to get past Sybil nodes around it."""
         self.regions = regions
         """Continue until the answering nodes are in this many /6 networks."""
 
@@ -119,7 +119,7 @@ class Lookup:
 
     @property
     def is_exhaustive(self) -> bool:
-        """Whether it ended before the query limit, so that it has found the network's closest nodes."""
+        """Whether the look-up found the closest nodes before it reached its query limit."""
         return self.questions < self._goal.max_questions
 
     # --- candidates ------------------------------------------------------------------------------------

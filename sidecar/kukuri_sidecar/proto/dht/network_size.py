@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from kukuri_sidecar.proto.dht.distance import ID_BITS
 from kukuri_sidecar.wire.ids import Target
 
-SAMPLES = 32  # look-ups that count; the standard deviation is then about 6 %
+SAMPLES = 32  # the estimate uses this many look-ups, for a standard deviation of about 6 %
 MIN_RESPONDERS = 8
 ASSUMED_NODES = 1_000_000  # before the first sample, so that a new node does not write to too many nodes
 

@@ -101,7 +101,7 @@ class DhtCore:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the hosts that did not answer in time, while no other node answered either."""
+        """Some of the hosts that timed out since any node last answered."""
         return self._engine.silent_hosts
 
     def status(self, now: float) -> DhtStatus:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from kukuri_sidecar.wire.addr import SocketAddr
 
 MAX_PROVEN = 512
-PROVEN_S = 600.0  # as long as a token
+PROVEN_S = 600.0  # an address stays validated for the lifetime of a write token
 
 
 class ValidatedAddresses:

@@ -70,7 +70,7 @@ class QueryHandler:
         self._verifying: dict[SocketAddr, None] = {}
 
     def take(self, sender: SocketAddr, query: krpc.Query, size: int, now: float) -> bool:
-        """Answer a query of ``size`` bytes; say whether its sender became a spare that is worth a ping."""
+        """Answer a query of ``size`` bytes; return whether to ping its sender for the routing table."""
         if not self._hears(sender, now):
             return False
         info = NodeInfo(query.sender_id, sender)

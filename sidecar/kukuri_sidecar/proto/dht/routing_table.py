@@ -38,7 +38,7 @@ class Contact:
         self.rtt_s = rtt_s
         self.failures = 0
         self.check_at = now + FRESH_S
-        """When it stops being good and is pinged."""
+        """The time at which the contact becomes questionable (BEP 5) and is pinged."""
 
     def is_good(self, now: float) -> bool:
         """Say whether it answered in the last 15 minutes and has not failed since."""
@@ -46,7 +46,7 @@ class Contact:
 
 
 class InsecureContact(Contact):
-    """A contact whose id violates BEP 42. This is a class because a slot would take 16 bytes per contact."""
+    """A contact whose id violates BEP 42. A subclass saves the 16 bytes per contact that a flag takes."""
 
     __slots__ = ()
     is_secure = False

@@ -14,7 +14,7 @@ FIRST_TIMEOUT_S = 0.4
 MIN_TIMEOUT_S = 0.15
 MAX_TIMEOUT_S = 1.0
 VARIATIONS = 4.0  # RFC 6298
-MEMORY = 64  # number of samples that count, about two look-ups
+MEMORY = 64  # the average covers about this many answers, which is two look-ups
 
 
 class RttEstimator:

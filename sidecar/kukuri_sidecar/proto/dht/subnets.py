@@ -11,7 +11,7 @@ import ipaddress
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")  # exempt in BEP 42, like 172.16/12
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # fc00::/7
-_REGION_BITS = 2  # of the first octet: a /6, as in pubky mainline
+_REGION_BITS = 2  # bits dropped from the first octet to get the /6, as in the Rust crate mainline
 
 
 def is_local(host: str) -> bool:

@@ -27,7 +27,7 @@ from kukuri_sidecar.wire.ids import Target
 from kukuri_sidecar.wire.mutable_item import MutableItem, immutable_target, mutable_target
 
 MAX_PEERS_PER_LOOKUP = 1_000
-MAX_VARIANTS_PER_LOOKUP = 64  # of one item; our limit, as an author can store a different one at every node
+MAX_VARIANTS_PER_LOOKUP = 64  # versions of one item; its author can store a different one at every node
 
 
 class Task(Protocol):
@@ -67,17 +67,17 @@ class WalkTask:
         self._want = want
 
     def question(self) -> krpc.Args:
-        """See ``Task``."""
+        """Return a ``find_node`` query."""
         return krpc.FindNode(self.target, self._want)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """See ``Task``."""
+        """Return None: one query per node is enough."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> None:
-        """See ``Task``."""
+        """Report nothing: the look-up itself collects the nodes."""
 
     def write(self, candidate: Candidate) -> None:
-        """See ``Task``."""
+        """Return None: this task stores nothing."""
 
 
 class ItemTask:
@@ -116,7 +116,7 @@ class ItemTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """See ``Task``. It always has a seq, by which mainline tells mutable from immutable items."""
+        """Return a ``get``, always with a seq: without one the crate mainline looks for immutable items."""
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
@@ -134,7 +134,7 @@ class ItemTask:
         )
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ItemFound | None:
-        """See ``Task``. A signature is verified only if the item is newer than the best one so far."""
+        """Report the answer's item if it is wanted and its signature is valid."""
         seq, value, signature = response.seq, response.value, response.signature
         if seq is not None:
             candidate.item_seq = seq
@@ -163,7 +163,7 @@ class ItemTask:
         return self._best is None or item.is_newer_than(self._best)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """See ``Task``. Nodes that store no item get no ``cas``, because BEP 44 does not define that case."""
+        """Return the put. It has ``cas`` only if the node stores an item, the case that BEP 44 defines."""
         if self._put is None or candidate.token is None:
             return None
         cas = self._cas if candidate.item_seq is not None else None
@@ -186,17 +186,17 @@ class ValueTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """See ``Task``."""
+        """Return a ``get`` query for the value's hash."""
         return krpc.Get(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """See ``Task``. Only a sidecar that withholds the value sends a seq for an immutable target."""
+        """Query again if the answer has a seq, by which a sidecar says that it withheld the value."""
         if self._put is not None or response.value is not None or response.seq is None:
             return None
         return krpc.Get(self.target, token=response.token)
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ValueFound | None:
-        """See ``Task``."""
+        """Report the answer's value if its hash is the target."""
         value = response.value
         if self._put is not None or value is None or immutable_target(value) != self.target:
             return None
@@ -204,7 +204,7 @@ class ValueTask:
         return ValueFound(self._id, value, candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """See ``Task``."""
+        """Return the put, if there is a value to store and the node sent a token."""
         if self._put is None or candidate.token is None:
             return None
         return krpc.PutImmutable(self._put, candidate.token)
@@ -225,14 +225,14 @@ class PeersTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """See ``Task``."""
+        """Return a ``get_peers`` query."""
         return krpc.GetPeers(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """See ``Task``."""
+        """Return None: one query per node is enough."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> PeersFound | None:
-        """See ``Task``."""
+        """Report the peers in the answer that are new to this look-up."""
         new: dict[SocketAddr, None] = {}
         teller_is_local = is_local(candidate.addr.host)
         for peer in response.peers:
@@ -250,7 +250,7 @@ class PeersTask:
         return PeersFound(self._id, tuple(new), candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """See ``Task``."""
+        """Return the announce, if one was requested and the node sent a token."""
         announce = self._announce
         if announce is None or candidate.token is None:
             return None

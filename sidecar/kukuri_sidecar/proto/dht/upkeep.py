@@ -15,7 +15,7 @@ from kukuri_sidecar.proto.dht.routing_table import RECHECK_S, Contact, RoutingTa
 from kukuri_sidecar.wire.compact import NodeInfo
 
 WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
-JITTER = 0.1  # keeps nodes that started together from refreshing together (OpenDHT issue 869)
+JITTER = 0.1  # keeps nodes that started together from refreshing together
 RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0  # after a bootstrap that no node answered
 WARM_WALKS = 3  # look-ups into the farthest buckets, right after the first one
 CHECK_SPACING_S = 2.0  # between two pings, and between the first look-ups
@@ -67,7 +67,7 @@ class Upkeep:
         self._warm_walks = WARM_WALKS
 
     def deadline(self) -> float:
-        """Return when ``due`` may return a chore."""
+        """Return when the next maintenance step may be due."""
         return min(self._home_at, self._into_at, self._check_at)
 
     def hurry(self, now: float) -> None:
@@ -75,7 +75,7 @@ class Upkeep:
         self._check_at = min(self._check_at, now + CHECK_SPACING_S)
 
     def due(self, table: RoutingTable, now: float) -> Chore | None:
-        """Return the next chore, None if nothing is due."""
+        """Return the next maintenance step, None if nothing is due."""
         if now >= self._home_at:
             self._home_at = now + self._jittered(WALK_S)
             self._into_at = min(self._into_at, self._home_at)

@@ -38,7 +38,7 @@ class Write:
         self.candidate = candidate
         self.args = args
         self.is_due = True
-        """It must be sent, for the first time or again."""
+        """Whether the write waits to be sent or retransmitted."""
         self.sends = 0
         self.open = 0
         """Number of datagrams in flight, neither answered nor timed out."""
@@ -101,7 +101,8 @@ class WriteRound:
         if write.verdict is WriteVerdict.STORED:
             return  # only a repetition was refused: the first write was stored
         if code == ErrorCode.SEQ_TOO_OLD and candidate.keeps_ours:
-            write.verdict = WriteVerdict.STORED  # bittorrent-dht sends this error for the very item it has
+            # Bittorrent-dht answers with this error when it already stores the same item..
+            write.verdict = WriteVerdict.STORED
         elif code == ErrorCode.CAS_MISMATCH or (code == ErrorCode.SEQ_TOO_OLD and same_seq):
             write.verdict = WriteVerdict.CONFLICT
         elif code == ErrorCode.SEQ_TOO_OLD:

@@ -12,42 +12,43 @@ from dataclasses import dataclass, field
 from kukuri_sidecar.errors import LocalProtocolError
 
 MIN_MAX_MESSAGE_BYTES = 512  # iroh-gossip src/proto.rs:72
-MIN_PROBE_AGE_S = 3.0  # ours
+MIN_PROBE_AGE_S = 3.0  # by then a message should have reached every member
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipConfig:
-    """HyParView parameters. "p. 9" is the paper, as cited in iroh-gossip src/proto/hyparview.rs:197-222."""
+    """HyParView parameters. Compare iroh-gossip src/proto/hyparview.rs:197-222."""
 
-    active_view: int = 5  # p. 9
-    passive_view: int = 30  # p. 9
-    active_walk_hops: int = 6  # p. 9, ARWL
-    passive_walk_hops: int = 3  # p. 9, PRWL
-    shuffle_walk_hops: int = 6  # p. 9
-    shuffle_active: int = 3  # p. 9
-    shuffle_passive: int = 4  # p. 9
-    shuffle_interval_s: float = 60.0  # iroh-gossip, "wild guess"
-    request_timeout_s: float = 0.5  # iroh-gossip, "wild guess"
+    active_view: int = 5  # as in the HyParView paper, p. 9
+    passive_view: int = 30  # as in the HyParView paper, p. 9
+    active_walk_hops: int = 6  # "active random walk length" in the HyParView paper, p. 9
+    passive_walk_hops: int = 3  # "passive random walk length" in the HyParView paper, p. 9
+    shuffle_walk_hops: int = 6  # as in the HyParView paper, p. 9
+    shuffle_active: int = 3  # as in the HyParView paper, p. 9
+    shuffle_passive: int = 4  # as in the HyParView paper, p. 9
+    shuffle_interval_s: float = 60.0  # iroh-gossip's default
+    request_timeout_s: float = 0.5  # iroh-gossip's default
 
-    # ours: policy
+    # Policies that iroh-gossip does not have
     parallel_requests: bool = True  # send requests for all free slots at once; upstream sends one per event
-    first_refill_s: float = 0.1  # delay until free slots are requested again; it grows each time ...
-    refill_interval_s: float = 10.0  # ... up to this; upstream waits for a shuffle
-    first_shuffle_s: float = 1.0  # delay of a shuffle while slots are free; doubles each time; upstream: none
+    first_refill_s: float = 0.1  # first delay before we ask peers again to fill free neighbor slots
+    refill_interval_s: float = 10.0  # that delay grows up to this; iroh-gossip waits for the next shuffle
+    first_shuffle_s: float = 1.0  # while neighbor slots are free, shuffle after this delay, doubled each time
     # A former member sends Neighbor, not Join, and is then offered what it missed.
     return_as_member: bool = True
-    # Upstream's defect that an answered peer blocks a refill; for simulations only.
+    # For simulations: imitate iroh-gossip, where an accepted peer stays pending and blocks a free slot.
     answers_stay_pending: bool = False
-    # Refused peers, which we tell about each other as all have free slots; upstream: none.
+    # How many refused peers we remember, to introduce them to each other: they all need a neighbor.
     max_seekers: int = 8
-    seeker_s: float = 30.0  # how long a refused peer is remembered for that
+    seeker_s: float = 30.0  # how long a refused peer is remembered
     # Neighbors that no inbound request can evict, preferably of our own choice: against eclipse attacks.
     protected: int = 2
-    answer_interval_s: float = 1.0  # a repeated Neighbor is not answered within this time: ends answer loops
+    # A repeated Neighbor gets no answer for this long, or two peers could answer each other for ever.
+    answer_interval_s: float = 1.0
     # How long the connection is kept for the answer to a Join; a peer outside the topic never answers.
     join_grace_s: float = 5.0
 
-    # ours: limits on state that remote peers can grow
+    # Limits on state that remote peers can grow
     max_pending: int = 10  # twice the active view: a storm of ForwardJoins must not make us dial every peer
     max_joining: int = 64  # bootstrap peers contacted at once; as many as the RPC API accepts
     # Larger peer data is ignored; ours has at most 256 bytes, upstream has no limit.
@@ -55,11 +56,11 @@ class MembershipConfig:
     max_own_data_bytes: int = 256  # a Shuffle carries the data of 8 peers and must fit into a frame
     max_nodes_per_message: int = 16  # peers read from a Shuffle or ShuffleReply; upstream sends 8
     max_reserve: int = 128  # peers evicted from the passive view, as a fallback after a mass failure
-    # Peers in one public /24 or /48, by their peer data: against eclipse attacks.
+    # Limit per public /24 or /48, so that an attacker cannot fill the passive view from one network.
     max_passive_per_network: int = 2
-    max_passive_per_source: int = 8  # peers named by the same peer, which must not fill the view alone
-    joins_per_peer_s: float = 0.1  # 1 Join per 10 s ...
-    joins_burst: int = 3  # ... after a burst: a peer that crashed several times must get in again at once
+    max_passive_per_source: int = 8  # so that one peer cannot fill the view with its own suggestions
+    joins_per_peer_s: float = 0.1  # one Join per 10 s
+    joins_burst: int = 3  # lets a peer rejoin at once after a few crashes
     # Neighbor(High) above this rate is treated as Low, which evicts no neighbor.
     high_requests_per_peer_s: float = 0.2
     high_requests_burst: int = 5
@@ -71,38 +72,39 @@ class BroadcastConfig:
     """PlumTree parameters. Upstream's values are in iroh-gossip src/proto/plumtree.rs:291-334."""
 
     adaptive_graft: bool = True  # learn both timeouts from the delays of payloads; with False they stay fixed
-    graft_timeout_s: float = 0.3  # from IHave to Graft until there are samples; upstream 0.08, fixed
-    # From one Graft to the next; upstream 0.04, fixed; adaptive: half the timeout.
+    # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
+    graft_timeout_s: float = 0.3
+    # Initial wait between two Grafts, later half the learned timeout; iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
-    min_graft_timeout_s: float = 0.02  # ours: enough on a local network; upstream 0.08
+    min_graft_timeout_s: float = 0.02  # long enough on a local network
     max_graft_timeout_s: float = 0.4  # a lost payload must be repaired before a reader notices
-    min_graft_retry_s: float = 0.04  # upstream's
-    cut_s: float = 1.0  # ours: for this long after an eager neighbor left, its payloads may be missing ...
-    cut_graft_timeout_s: float = 0.04  # ... and are requested after this timeout; upstream has no such rule
+    min_graft_retry_s: float = 0.04  # iroh-gossip's fixed value
+    cut_s: float = 1.0  # how long the shorter Graft timeout below applies after an eager neighbor left
+    cut_graft_timeout_s: float = 0.04  # short, because the neighbor that would have sent the payload is gone
     graft_spread: float = 4.0  # timeout = this times the median delay, which is about the 95th percentile
     graft_tick_s: float = 0.005  # timers are rounded up to a multiple of this, to share wake-ups
     dispatch_s: float = 0.005  # iroh-gossip: how long announcements are collected before they are sent
-    late_dispatch_s: float = 1.0  # ours: the same for neighbors that get the payload from another peer
-    steer_s: float = 0.5  # only one message per this time may change the tree; upstream: every message, 0
-    calm_steer_s: float = 5.0  # the same while all neighbors get copies of each payload
-    # A lazy neighbor that delivers a new payload becomes eager (paper, Algorithm 1); upstream: no.
+    late_dispatch_s: float = 1.0  # delay of announcements to neighbors that get the payload elsewhere
+    steer_s: float = 0.5  # one message per interval may change the tree; in iroh-gossip every message may
+    calm_steer_s: float = 5.0  # replaces ``steer_s`` while all neighbors get copies of each payload
+    # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
     spare_holders: bool = True  # do not send a payload to a peer that announced it; upstream does
-    # Prefer a path that is this many hops shorter; upstream and paper p. 12: 7; 2 is best in simulations.
+    # Switch to a path that is this many hops shorter. iroh-gossip uses 7; 2 did best in simulations.
     optimize_hops: int = 2
     # That shorter path must be seen for this many payloads in a row. Otherwise, with many publishers, each
     # would change the tree in its favor, and payloads would be missed. Upstream: 1.
     optimize_after: int = 3
-    # Ours: rate of copies; allows 32 flooded messages a second, or some 250 with source trees.
+    # Byte budget for copies: 32 flooded messages a second, or about 250 that follow source trees.
     copies_bytes_s: float = 32_768.0
-    max_copied_bytes: int = 1_024  # ours: the largest payload that is copied; fits into a packet
-    # Latest payloads that are announced to a new neighbor, in nine frames; upstream: none.
+    max_copied_bytes: int = 1_024  # only payloads that fit into one packet are copied
+    # How many recent payloads are announced to a new neighbor, in case it missed them.
     max_offered: int = 1_000
-    cache_s: float = 30.0  # iroh-gossip
-    seen_s: float = 90.0  # iroh-gossip
-    evict_interval_s: float = 1.0  # iroh-gossip
+    cache_s: float = 30.0  # as in iroh-gossip
+    seen_s: float = 90.0  # as in iroh-gossip
+    evict_interval_s: float = 1.0  # as in iroh-gossip
 
-    # ours: limits on state that remote peers can grow
+    # Limits on state that remote peers can grow
     ids_per_peer_s: float = 2_000.0  # announced ids; the burst is one second's worth
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
@@ -126,9 +128,9 @@ class ProbeConfig:
     interval_s: float = 20.0
     min_age_s: float = MIN_PROBE_AGE_S  # a younger message may not have reached every member yet
     max_age_s: float = 80.0  # older ids will soon be forgotten by the peers that have seen them
-    # Without messages to announce, send a Join to a remembered peer this often ...
+    # Interval of Joins to remembered peers in a topic that has no message to probe with.
     quiet_interval_s: float = 60.0
-    quiet_neighbors: int = 3  # ... while there are fewer neighbors than this
+    quiet_neighbors: int = 3  # those Joins stop at this many neighbors
     join_interval_s: float = 5.0  # minimum time between two Joins of the probe
     max_remembered: int = 256  # peers per topic; the oldest are forgotten
     max_discovered: int = 64  # peers per topic from PeersDiscovered; the oldest are forgotten

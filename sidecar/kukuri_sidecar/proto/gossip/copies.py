@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # per payload, beside its content: length, kind, id and round
 LEAST_BYTES = 1_024  # minimum size to charge for a message, as packets cost more than their bytes
-TREE_SHARE = 1 / 16  # share charged for a payload that follows a source tree and goes to about one neighbor
+TREE_SHARE = 1 / 16  # a payload on a source tree goes to few neighbors, so only this share is charged
 MAX_DEBT_S = 1.0  # limits how long copies stay off after a burst
 
 

@@ -17,9 +17,9 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 class DownReason(StrEnum):
     """Why a peer stopped being our neighbor; values of ``reason`` in the API's ``topic.neighbor_down``."""
 
-    EVICTED = "evicted"  # we needed its slot, or the application blocked it
+    EVICTED = "evicted"  # we needed the peer's slot, or the application blocked the peer
     LEFT = "left"  # it left the topic
-    EVICTED_US = "evicted_us"  # it needed our slot
+    EVICTED_US = "evicted_us"  # the peer dropped us to make room for another neighbor
     CONNECTION_LOST = "connection_lost"
     LOCAL = "local"  # we left the topic
 

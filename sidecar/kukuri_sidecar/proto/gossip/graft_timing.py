@@ -8,12 +8,13 @@ from __future__ import annotations
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
-SAMPLES = 64  # latest delays that count; a few rounds of a busy topic
+SAMPLES = 64  # the timeouts are computed from this many recent delays
 PRIOR = 32  # weight of the configured timeout, in samples
 REFRESH_EVERY = 8  # samples between two updates, because sorting 64 floats costs 3 µs
-# If fewer payloads than this are late, Grafts may be hasty: the duplicates cost next to nothing.
+# While less than this share of payloads is late, use the shortest timeout: needless Grafts are rare then.
 RARE = 1 / 16
-MAX_REMEMBERED_REPAIRS = 256  # payloads that came by Graft; a late second copy shows that the Graft was hasty
+# Payloads fetched by Graft are remembered, because a later duplicate shows that the timeout was too short.
+MAX_REMEMBERED_REPAIRS = 256
 
 
 class GraftTiming:
@@ -62,7 +63,7 @@ class GraftTiming:
             del self._repairs[next(iter(self._repairs))]
 
     def came_again(self, message_id: MessageId, now: float) -> None:
-        """Record a duplicate. If its first copy came by Graft, we should have waited until now instead."""
+        """Record a duplicate; if we fetched that payload by Graft, use the duplicate's delay as a sample."""
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)

@@ -40,7 +40,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-# Growth of the refill delay: ten requests in ten seconds; after a join storm one peer in five has a slot.
+# The refill delay grows slowly, because after many joins only one peer in five has a free slot.
 REFILL_BACKOFF = 1.5
 
 
@@ -49,7 +49,7 @@ class _Hold:
     """A connection that is kept although the peer is in no view."""
 
     deadline: float
-    # We asked the peer and accept a late answer; otherwise a last message is still on its way.
+    # True: we wait for the peer's answer to our request. False: we only finish sending a last message.
     is_choice: bool
 
 
@@ -105,7 +105,7 @@ class HyParView:
         self._max_body = max_message_bytes - 1  # upstream's sender refuses a body of exactly the maximum
         self.own_data = own_data
         self.active: dict[EndpointId, None] = {}
-        self.chosen: dict[EndpointId, None] = {}  # neighbors that we requested, not they us; oldest first
+        self.chosen: dict[EndpointId, None] = {}  # neighbors that we asked first, oldest first
         self._peer_data: dict[EndpointId, bytes] = {}  # of peers that are in a view, pending or held
         self.passive = PassiveView(config, rng, self._peer_data)
         self._seekers = Seekers(limit=config.max_seekers, keep_s=config.seeker_s)
@@ -158,7 +158,8 @@ class HyParView:
             self._remove_active(peer, DownReason.CONNECTION_LOST, now, out)
             self._refill(now, out)
         elif peer in self.passive.leaving:
-            del self.passive.leaving[peer]  # expected; a pending request uses a new connection
+            # The close follows a Disconnect, so the peer has not failed.
+            del self.passive.leaving[peer]
         elif self._pending.pop(peer, None) is not None:
             self.passive.remove(peer)  # "considered failed and removed from p's passive view" (p. 7)
             self._refill(now, out)
@@ -210,7 +211,7 @@ class HyParView:
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
-        """Return whether ``sender`` is entering the topic: by a Join, or as a ForwardJoin made us ask it."""
+        """Return whether ``sender`` is new in the topic: it sent a Join, or a ForwardJoin named it."""
         if isinstance(message, Join):
             return True
         request = self._pending.get(sender)
@@ -292,7 +293,7 @@ class HyParView:
         hops = min(message.ttl, self._config.active_walk_hops)
         if peer in self.active:
             self._learn(peer, data, out)
-            # It has lost its state: tell it that we are neighbors.
+            # A neighbor that joins again has lost its state: tell it that we are neighbors.
             self._request(peer, Priority.HIGH, now, out, data=data)
         elif hops == 0 or len(self.active) <= 1:
             # Upstream's deviation from the paper: the peer becomes a neighbor only when it answers, so that

@@ -42,7 +42,7 @@ _ROUNDING = 1e-9  # so that ten refills of 0.1 tokens make one whole token
 
 
 class GraftAnswers:
-    """Limits the payloads sent in answer to Grafts: ``per_s`` per peer, the same one ``of_one`` times."""
+    """Limits answers to one peer's Grafts: ``per_s`` a second, and ``of_one`` for the same payload."""
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 
@@ -112,7 +112,7 @@ class TopicCounters:
     prunes_sent: int = 0
     prunes_received: int = 0
     announced: int = 0  # ids received in IHave messages
-    announced_ignored: int = 0  # ... of these, ignored because a limit was reached
+    announced_ignored: int = 0  # announced ids that were ignored because a limit was reached
     broken_promises: int = 0  # Grafts that were not answered with the payload in time
     repaired: int = 0  # payloads that came from the peer we had sent a Graft
     probes: int = 0

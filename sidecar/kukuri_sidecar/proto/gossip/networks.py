@@ -1,4 +1,4 @@
-"""Network of a peer's public address, for limits that one provider's customer must not get around."""
+"""Finds a peer's public network. Limits apply per network, as an attacker easily gets many addresses."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from functools import lru_cache
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-IPV4_PREFIX = 24  # one customer of a provider easily gets several addresses in a /24 ...
-IPV6_PREFIX = 48  # ... and an ordinary site has a whole /48
-CACHED = 256  # as many peer data as the views of a few topics hold
+IPV4_PREFIX = 24  # one customer of a provider easily gets several addresses in a /24
+IPV6_PREFIX = 48  # an ordinary site has a whole /48
+CACHED = 256  # enough for the peers in the views of a few topics
 
 
 @lru_cache(maxsize=CACHED)

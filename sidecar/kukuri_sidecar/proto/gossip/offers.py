@@ -8,12 +8,12 @@ from math import inf
 from kukuri_sidecar.proto.gossip.config import MIN_PROBE_AGE_S
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# An offer follows the neighbor's acceptance on the same stream; packet loss may delay it this much.
+# How long we expect an offer from a new neighbor; packet loss may delay it.
 OFFER_S = 0.5
 
 
 class Offers(dict[EndpointId, float]):
-    """Neighbors whose next announcements may be about the past, each with the time until which they may.
+    """Maps each neighbor from which we expect an offer to the time at which we stop expecting it.
 
     Only a newcomer has such neighbors: a peer that lost its connection wants to hear what it missed.
     ``past_s`` is how long members keep payloads for others; 0 if they offer none.

@@ -21,7 +21,7 @@ class PassiveView:
 
     def __init__(self, config: MembershipConfig, rng: Rng, data: Mapping[EndpointId, bytes]) -> None:
         self.config = config
-        # Peer -> the peer that named it, None: known first hand.
+        # Maps each peer to the peer that told us of it, or to None if we met it ourselves.
         self.sources: dict[EndpointId, EndpointId | None] = {}
         self.leaving: dict[EndpointId, None] = {}  # peers whose connection is about to close
         self.refused: dict[EndpointId, None] = {}  # peers that had no free slot for us since the last shuffle

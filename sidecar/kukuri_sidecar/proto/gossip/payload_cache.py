@@ -95,7 +95,7 @@ class TopicPayloads:
 
 
 class PayloadCache:
-    """Payloads of all topics, each on its topic's shelf.
+    """Payloads of all topics, with one ``TopicPayloads`` per topic.
 
     The oldest are evicted first, by age and by total size.
     """
@@ -105,11 +105,11 @@ class PayloadCache:
     def __init__(self, *, keep_s: float, max_bytes: int) -> None:
         self._keep_s = keep_s
         self._max_bytes = max_bytes
-        self._line: deque[TopicPayloads] = deque()  # the shelf of each payload, oldest payload first
+        self._line: deque[TopicPayloads] = deque()  # the topic of each cached payload, oldest first
         self.used_bytes = 0
 
     def put(self, shelf: TopicPayloads, message: Gossip, now: float) -> None:
-        """Store ``message`` on ``shelf``; evict the oldest payloads above the limit."""
+        """Store ``message`` in its topic's cache, ``shelf``; evict the oldest payloads above the limit."""
         if message.id in shelf:
             return
         shelf.add(message, now + self._keep_s)

@@ -42,7 +42,7 @@ MAX_ROUND = 0xFFFF  # u16 on the wire; we saturate, upstream adds unchecked
 MAX_TARGET_SETS = 64  # senders whose receivers are cached; only neighbors send often
 
 _PRUNE = Prune()
-# To sidecars only: send us everything, because a neighbor that delivered to us has left.
+# Asks a sidecar to send us all payloads again, after a neighbor that delivered some has left.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -55,7 +55,7 @@ class _Missing:
         self.heard_at = heard_at
         self.sources: dict[EndpointId, int] = {}  # peers that announced it -> round, oldest first
         self.asked: EndpointId | None = None  # the peer that has been sent a Graft
-        self.due = inf  # the valid timer; other timers of this id are ignored
+        self.due = inf  # the current deadline; timers for this id with another time are stale
 
 
 class PlumTree:
@@ -146,14 +146,14 @@ class PlumTree:
         self._promised: dict[EndpointId, dict[MessageId, None]] = {}
         self._in_flight: dict[EndpointId, int] = {}  # peer -> Grafts without a payload so far
         self._unkept = UndeliveredAnnouncements(config.missing_s)
-        # Heap; an entry counts only if it equals ``due`` of its id.
+        # Heap of Graft timers. An entry is stale if its time differs from its message's ``due``.
         self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
-        self._steering: bytes = b""  # the message whose duplicates may change the tree ...
-        self._steers_until = -inf  # ... until this time
+        self._steering: bytes = b""  # id of the one message whose duplicates may change the tree
+        self._steers_until = -inf  # when another message is chosen for that
         self._rests = False  # all neighbors get copies, so the tree need not change often
         self._cut_until = -inf  # an eager neighbor has just left: request missing payloads sooner
-        # Closer peer, current sender, payloads in a row.
+        # A shorter path under observation: (its peer, the current sender, payloads in a row on it).
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -261,7 +261,7 @@ class PlumTree:
         if self._unkept.due != inf:
             self._unkept.brought(sender, now)
         if message_id in self.seen:
-            # No need to hash the content: the genuine one is known already.
+            # The id is known, so this is a duplicate and its hash need not be checked.
             counters.duplicates += 1
             if hops is not None:
                 self._on_duplicate(sender, message, now, out)
@@ -457,7 +457,7 @@ class PlumTree:
             return
         self._to_lazy(sender)
         self._counters.prunes_sent += 1
-        # To non-neighbors too, which may count us as eager.
+        # Non-neighbors get a Prune too, because they may still count us as eager.
         out.append(Send((sender,), self._topic_id, _PRUNE))
 
     def _spread(
@@ -619,7 +619,7 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # Upstream sends no Graft to an eager peer. But a peer that announces counts us as lazy.
+        # Unlike iroh-gossip, graft an eager peer too: its announcement shows that it counts us as lazy.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))

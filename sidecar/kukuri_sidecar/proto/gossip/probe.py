@@ -66,7 +66,7 @@ class Probe:
         self._members: dict[EndpointId, _Member] = {}
         self._discovered: dict[EndpointId, None] = {}  # found by discovery, oldest first
         self._messages: deque[tuple[float, MessageId]] = deque()  # one per second, oldest first
-        # Peers that may answer -> the announced message, the latest last.
+        # Maps each probed peer to the message that we announced to it, oldest first.
         self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now

@@ -17,7 +17,7 @@ class SeenIds:
 
     A flood leaves tens of thousands of them for a minute and a half. As objects they would fragment the heap,
     so that its memory could not be returned to the system later; here each takes 18 bytes in a few large
-    arrays. An id is recognized by its shelf and eight more bytes, 74 bits in all: too many for an attacker to
+    arrays. An id is recognized by 74 of its bits: too many for an attacker to
     craft a message that is mistaken for another one.
     """
 
@@ -25,9 +25,10 @@ class SeenIds:
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
-        self._shelves: dict[int, bytearray] = {}  # shelf -> eight bytes of each of its ids, oldest first
-        self._where = array("H")  # the shelf of each id, oldest first ...
-        self._came_at = array("d")  # ... and its arrival time
+        # Ids are grouped by their first 10 bits; each group holds 8 more bytes per id, oldest first.
+        self._shelves: dict[int, bytearray] = {}
+        self._where = array("H")  # the group of each id, oldest first
+        self._came_at = array("d")  # the arrival time of each id, oldest first
 
     def __len__(self) -> int:
         return len(self._where)

@@ -15,9 +15,9 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 MAX_TREES = 1_024  # for all topics; messages of a forgotten tree are flooded
 MESSAGES = 16  # messages per tree; then a new one is built, because neighbors change
-# After such a pause a message is flooded again, which is cheap when rare and survives a bad link.
+# After a pause this long the next message is flooded again, in case a link of the old tree has failed.
 SILENCE_S = 30.0
-# A neighbor that had to request a payload gets all of them for this long, as a peer may be dropping them.
+# A neighbor that had to request a payload gets every payload for this long: its source may be dropping them.
 DOUBT_S = 60.0
 
 

@@ -184,7 +184,7 @@ class GossipCore:
         return sum(len(tree.eager) for tree in trees), sum(len(tree.lazy) for tree in trees)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are, those of one topic for the fullest: name -> (used, limit)."""
+        """Return name -> (used, limit) of each bound; a per-topic bound reports the fullest topic."""
         config = self._config.broadcast
         levels: dict[str, tuple[int, int]] = {}
         for topic in self._topics.values():
@@ -299,7 +299,7 @@ class GossipCore:
                 topic.probe.note_message(event.message_id, now)
 
     def _close_unneeded(self, out: list[GossipEffect]) -> None:
-        """Close connections that no topic needs any more; upstream asks only one topic."""
+        """Close connections that no topic needs any more."""
         dropped = dict.fromkeys(effect.peer for effect in out if isinstance(effect, DropPeer))
         out.extend(ClosePeer(peer) for peer in dropped if not self.needs(peer))
 

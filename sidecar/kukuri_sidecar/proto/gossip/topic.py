@@ -89,7 +89,7 @@ class Topic:
     def received(
         self, sender: EndpointId, message: GossipMessage, now: float, out: list[GossipEffect]
     ) -> bool:
-        """Handle a message; return whether it was about membership, so that connections may be unneeded."""
+        """Handle a message; return True for a membership message, which may leave a connection unused."""
         # The most frequent type first; a match statement would cost 0.3 µs more.
         if isinstance(message, Gossip):
             self.tree.gossip(sender, message, now, out)

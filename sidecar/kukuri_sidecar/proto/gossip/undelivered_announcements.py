@@ -9,7 +9,7 @@ from math import inf
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 MAX_UNKEPT = 2_000  # announcements on record; beyond this the oldest are forgotten without a verdict
-MAX_BRINGERS = 256  # more than can be connected; beyond this the peer with the oldest delivery is forgotten
+MAX_BRINGERS = 256  # peers whose last delivery is remembered; more than can be connected
 OWN_DELAY_S = 1.0  # a deadline noticed later than this means that our process stalled
 
 
@@ -28,7 +28,7 @@ class UndeliveredAnnouncements:
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
         self._promises: deque[tuple[float, MessageId, EndpointId]] = deque(maxlen=MAX_UNKEPT)
-        # Time of each peer's last delivery, the latest last; kept only while there are promises.
+        # Time of each peer's last delivery, oldest first; kept only while announced payloads are missing.
         self._brought_at: dict[EndpointId, float] = {}
         self.due = inf
 

@@ -10,7 +10,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.local_record import LocalRecord
 
 MAX_PEERS = 64
-MAX_PER_SENDER = 8  # our limit, for profiles on one machine; a sender's address is hard to forge for long
+MAX_PER_SENDER = 8  # endpoints per IP address, as one machine may run several profiles
 
 
 @dataclass(slots=True)

@@ -32,11 +32,11 @@ from kukuri_sidecar.wire.local_record import (
 TAU_S = 0.7  # swarm-discovery's ``Discoverer::new_interactive``: a new node is found in this time
 ENOUGH_ANSWERS = 2  # swarm-discovery's cutoff, ceil(tau * phi): after so many answers other nodes stay silent
 ANSWER_DELAY_S = 0.1  # swarm-discovery's RESPONSE_DELAY: answers of ENOUGH_ANSWERS nodes are spread over it
-LEAST_DELAY_S = 0.001  # ours: simultaneous questions get one answer
+LEAST_DELAY_S = 0.001  # lets simultaneous questions share one answer
 MAX_EXTRA_DELAYS = 10  # a node that answered waits longer next time, by at most so many delays
-REPEAT_S = 0.25  # ours: an unanswered first question may be lost; iroh's answers take up to 0.1 s
-WANTED_S = 3.0  # ours: how long questions name an endpoint that is wanted
-REST_S = 40.0  # ours: the longest interval; three of them fit into the TTL of our record
+REPEAT_S = 0.25  # repeat an unanswered first question after this; iroh answers within 0.1 s
+WANTED_S = 3.0  # how long our questions keep naming an endpoint that we look for
+REST_S = 40.0  # the longest query interval, a third of our record's TTL
 MESSAGES_PER_S = 32.0  # from all senders together; messages above this rate are dropped without parsing
 MESSAGES_BURST = 64.0
 
@@ -130,7 +130,7 @@ class LocalCore:
         self._must_answer = False
 
     def handle(self, event: LocalInput, now: float) -> list[LocalEffect]:
-        """Process one event; return the effects to carry out, in order. No datagram raises."""
+        """Process one event; return the effects in order. Invalid datagrams never raise."""
         match event:
             case Datagram():
                 return self._receive(event, now)
@@ -210,7 +210,7 @@ class LocalCore:
         out: list[LocalEffect] = []
         for record in message.records:
             if record.endpoint_id == self._own_id:
-                continue  # we receive our own messages too, because other profiles on this machine must
+                continue  # our own record: multicast loopback is on for other sidecars on this machine
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)
             if self.cache.hear(record, sender, now):

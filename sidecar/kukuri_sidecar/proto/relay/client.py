@@ -56,7 +56,7 @@ class Troubled:
 
 
 Effect = bytes | Received | Served | Answered | Troubled
-"""Bytes are a message to send."""
+"""An effect of type ``bytes`` is a message to send to the relay."""
 
 
 class RelayClient:

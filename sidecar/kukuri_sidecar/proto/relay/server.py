@@ -15,7 +15,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-MAX_PARTNERS = 1_024  # our limit: peers of one client that learn when it leaves; the oldest is evicted
+MAX_PARTNERS = 1_024  # at most this many recent peers of a client are told when it leaves
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
