@@ -16,7 +16,7 @@ from typing import Any
 
 ROOT = Path(__file__).parents[1]
 TEMPLATE = ROOT / "build" / "limits.md.in"
-PAGE = ROOT / "docs" / "limits.md"
+PAGE = ROOT / "docs/limits.md"
 COMMAND = ".venv/bin/python build/limits_page.py"
 PLACEHOLDER = re.compile(r"\{(?:([\w/.-]+) )?([\w.-]+)(?::(\w+))?\}")
 SIZES = {"MiB": 1 << 20, "KiB": 1 << 10}

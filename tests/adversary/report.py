@@ -3,7 +3,8 @@
     python -m adversary.report [--only NAME...] [--seconds 20] [--victim sidecar]
 
 Needs root, the frozen binary and the Rust peers. Attacks run one at a time; the memory of earlier victims is
-observed while the next attack runs. Writes `figures.md`; exits with 1 when a sidecar misses a criterion.
+observed while the next attack runs. Writes `.cache/adversary/figures.md`; exits with 1 when a sidecar misses
+a criterion.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import anyio
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 
-FIGURES = Path(__file__).with_name("figures.md")
+FIGURES = Path(__file__).parents[2] / ".cache/adversary/figures.md"
 SIDECAR, RUST = VICTIMS = ("sidecar", "Rust node")
 MAX_RSS_MIB = 160.0  # resident memory of a sidecar under any attack
 MAX_ANSWER_MS = 50.0  # p99.9 of a sidecar's response time under any attack
@@ -111,32 +112,32 @@ BOTH = Conditions(config={**DHT_SERVER.config, **ON_A_LINK.config})
 CHAT = {"messages_per_s_per_peer": 100}  # about 6,000 messages a second arrive
 WITH_PROOF = Conditions(config={"admission": {"pow_bits": PROOF_BITS}})
 ROWS = (
-    Row("S1 slots", "sybils", (keeps_neighbors,), has_room=False),
+    Row("slots", "sybils", (keeps_neighbors,), has_room=False),
     # A pool of 50 counts as nearly full at 38. Sybils arrive 16 at a time, and evicting them takes a moment.
-    Row("S2 no proof", "sybils", (keeps_neighbors, takes_at_most(38 + 16)), WITH_PROOF, on_rust=False),
+    Row("no proof", "sybils", (keeps_neighbors, takes_at_most(38 + 16)), WITH_PROOF, on_rust=False),
     Row(
-        *("S3 uninvited", "sybils", (keeps_neighbors, takes_at_most(32)), Conditions(is_guarded=True)),
+        *("uninvited", "sybils", (keeps_neighbors, takes_at_most(32)), Conditions(is_guarded=True)),
         has_room=False,
         on_rust=False,
     ),
-    Row("E1 eclipse", "joiners", (keeps_neighbors,)),
-    Row("E3 forged addresses", "slander", (spares_the_bystander,)),
-    Row("D1 Initials", "initials", (grows_by(8),), by_strangers=True),
-    Row("D2 slow handshakes", "drips", (grows_by(8),)),
-    Row("D3 garbage", "garbage", (grows_by(8),), by_strangers=True),
-    Row("D4 reflection", "reflection", (), DHT_SERVER, by_strangers=True),
-    Row("D4 greed", "greed"),
-    Row("M1 holes", "holes", (grows_by(8),)),
-    Row("M2 streams", "streams", (grows_by(8),)),
-    Row("M3 deaf peers", "deaf", (slows_nobody,), Conditions(is_busy=True, company="silent")),
-    Row("M4 lengths", "lengths", (grows_by(8),)),
-    Row("M5 announcements", "announcements", (grows_by(20),)),
-    Row("M6 bombs", "bombs", (grows_by(8),), BOTH),
-    Row("M7 mute host", "shouts", (leaves_in_time,), Conditions(is_mute=True), on_rust=False),
-    Row("P4 multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
-    Row("R1 repeats", "repeats"),
-    Row("T12 shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT)),
-    Row("T12 at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
+    Row("eclipse", "joiners", (keeps_neighbors,)),
+    Row("forged addresses", "slander", (spares_the_bystander,)),
+    Row("Initials", "initials", (grows_by(8),), by_strangers=True),
+    Row("slow handshakes", "drips", (grows_by(8),)),
+    Row("garbage", "garbage", (grows_by(8),), by_strangers=True),
+    Row("reflection", "reflection", (), DHT_SERVER, by_strangers=True),
+    Row("greed", "greed"),
+    Row("holes", "holes", (grows_by(8),)),
+    Row("streams", "streams", (grows_by(8),)),
+    Row("deaf peers", "deaf", (slows_nobody,), Conditions(is_busy=True, company="silent")),
+    Row("lengths", "lengths", (grows_by(8),)),
+    Row("announcements", "announcements", (grows_by(20),)),
+    Row("bombs", "bombs", (grows_by(8),), BOTH),
+    Row("mute host", "shouts", (leaves_in_time,), Conditions(is_mute=True), on_rust=False),
+    Row("multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
+    Row("repeats", "repeats"),
+    Row("shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT)),
+    Row("shouts at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
 )
 
 
@@ -197,6 +198,7 @@ def write(new: dict[tuple[str, str], str]) -> None:
     known |= new
     rows = [known[row.threat, victim] for row in ROWS for victim in VICTIMS if (row.threat, victim) in known]
     head = f"# What attacks do to a sidecar, and to a Rust node\n\n{NOTE}\n\n"
+    FIGURES.parent.mkdir(parents=True, exist_ok=True)
     FIGURES.write_text(head + "\n".join([line(COLUMNS), "|---" * len(COLUMNS) + "|", *rows]) + "\n")
 
 

@@ -1,4 +1,4 @@
-"""Generates the bench's page from accepted.json: README.md with its table and pictures."""
+"""Writes the table and the pictures of docs/performance.md from accepted.json."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from budgets import Verdict, judge, load
 
 HERE = Path(__file__).parent
 ACCEPTED = HERE / "accepted.json"
-PAGE = HERE / "README.md"
+PAGE = HERE.parents[1] / "docs/performance.md"
 BEGIN, END = "<!-- made by page.py -->\n", "<!-- end -->\n"
+UNITS = {"ms": "ms", "mib": "MiB", "mb": "MB", "percent": "%", "ticks": "clock ticks"}
 INK, PALE, OURS, OVER = "#333333", "#dddddd", "#1f5fa8", "#c9772b"
 
 
@@ -27,7 +28,8 @@ def accept(result: dict[str, Any]) -> None:
     verdicts = [judge(budget, result["figures"], {}) for budget in load()]
     lines = ["| What | Measured | Budget | |", "|---|---|---|---|"]
     for verdict in verdicts:
-        value = "-" if verdict.value is None else f"{verdict.value:.2f}"
+        unit = "times" if verdict.budget.is_ratio else UNITS.get(verdict.budget.figure.split("_")[-1], "")
+        value = "-" if verdict.value is None else f"{verdict.value:.2f} {unit}"
         lines.append(f"| {verdict.budget.name} | {value} | {verdict.budget.bound} | {verdict.word} |")
     head, _, rest = PAGE.read_text().partition(BEGIN)
     made = f"{BEGIN}Machine: {result.get('machine', 'unknown')}\n\n" + "\n".join(lines) + "\n"
@@ -49,7 +51,7 @@ def draw_budgets(verdicts: list[Verdict]) -> None:
     axes.set(xlim=(0, 2), xticks=[0, 0.5, 1, 1.5, 2], xticklabels=["0", "50 %", "100 %", "150 %", "200 %"])
     axes.set_title("Used of each budget", loc="left")
     _dress(axes, "x")
-    figure.savefig(HERE / "budgets.png", dpi=100)
+    figure.savefig(PAGE.with_name("budgets.png"), dpi=100)
 
 
 def draw_growth(growth: Mapping[str, Mapping[str, Any]]) -> None:
@@ -67,7 +69,7 @@ def draw_growth(growth: Mapping[str, Mapping[str, Any]]) -> None:
         axes.minorticks_off()
         _dress(axes, "y")
     panels[0].legend(frameon=False, loc="upper left")
-    figure.savefig(HERE / "growth.png", dpi=100)
+    figure.savefig(PAGE.with_name("growth.png"), dpi=100)
 
 
 def _pyplot() -> Any:  # matplotlib's module, whose import takes a second

@@ -1,4 +1,4 @@
-"""`figures.md`: the number of inputs that each target has survived, over all runs with the present code."""
+"""Counts the inputs that each target has survived, over all runs with the present code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from fuzz.lives import HERE, lives
 from fuzz.seeds import seeds
 from fuzz.targets import TARGETS, replay
 
-FIGURES = HERE / "figures.md"
+FIGURES = HERE.parents[1] / ".cache/fuzz/figures.md"
 COUNTS = re.compile(r"/(kukuri_sidecar|aioquic|wsproto)/(?!errors\.py)")  # errors.py contains no logic
 HEAD = """\
 # Fuzzing: what each target has taken so far
@@ -61,8 +61,9 @@ class Row:
 
 
 def note(name: str, run: Row) -> None:
-    """Add a run to `figures.md`; other processes may write at the same time."""
-    with FIGURES.open("r+") as file:
+    """Add a run to the table; other processes may write at the same time."""
+    FIGURES.parent.mkdir(parents=True, exist_ok=True)
+    with FIGURES.open("a") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         rows = dict(_rows())
         rows[name] = rows.get(name, Row()).plus(run)
@@ -78,7 +79,7 @@ def taken(name: str) -> int:
 
 def _rows() -> Iterator[tuple[str, Row]]:
     """Read the rows that belong to the present code."""
-    for text in FIGURES.read_text().splitlines():
+    for text in FIGURES.read_text().splitlines() if FIGURES.exists() else []:
         name, *cells = [cell.strip().replace(",", "") for cell in text.strip("|").split("|")]
         if name in TARGETS and cells[-1] == code(name):
             cases, guided, longest, cpu_s, _, growth, *_ = (int(cell.split()[0]) for cell in cells[:-1])

@@ -7,15 +7,20 @@ from pathlib import Path
 import pytest
 
 from fuzz import ledger
-from fuzz.ledger import HEAD, Row, note
+from fuzz.ledger import Row, note, taken
 
 
 @pytest.fixture
 def page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    path = tmp_path / "figures.md"
-    path.write_text(HEAD)
+    path = tmp_path / ".cache/fuzz/figures.md"
     monkeypatch.setattr(ledger, "FIGURES", path)
     return path
+
+
+def test_a_new_clone_starts_at_zero(page: Path) -> None:
+    assert taken("dns") == 0
+    note("dns", Row(cases=7, longest=7))
+    assert taken("dns") == 7
 
 
 def test_runs_add_up(page: Path) -> None:
