@@ -13,28 +13,25 @@ def anyio_backend() -> str:
 
 
 @pytest.fixture
-def no_collector() -> Iterator[None]:
-    gc.disable()
+def unfrozen() -> Iterator[None]:
+    gc.unfreeze()
     yield
     gc.unfreeze()
-    gc.enable()
 
 
 @pytest.mark.anyio
-@pytest.mark.usefixtures("no_collector")
-async def test_the_collector_works_once_all_is_loaded() -> None:
+@pytest.mark.usefixtures("unfrozen")
+async def test_the_collector_skips_loaded_modules() -> None:
     await NodeTask(lambda: None).start_loading()
-    assert gc.isenabled()
     assert gc.get_freeze_count() > 0
 
 
 @pytest.mark.anyio
-@pytest.mark.usefixtures("no_collector")
-async def test_the_collector_works_when_a_module_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.usefixtures("unfrozen")
+async def test_a_missing_module_is_reported_to_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail() -> None:
         raise ImportError("gone")
 
     monkeypatch.setattr(node_task, "load", fail)
     with pytest.raises(ImportError):
         await NodeTask(lambda: None).start_loading()
-    assert gc.isenabled()

@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kukuri_sidecar.errors import ShuttingDown
-from kukuri_sidecar.net.memory_trimmer import trim
 
 if TYPE_CHECKING:
     from kukuri_sidecar.events import Emit
@@ -124,12 +123,9 @@ class NodeTask:
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
-        if not gc.isenabled():  # disabled by ``cli``
-            gc.collect()  # frees 0.7 MiB: each dataclass with slots leaves its original class behind
-            gc.freeze()  # modules live as long as the process: later collections skip them
-            gc.enable()
+        gc.collect()  # garbage that is frozen would never be freed
+        gc.freeze()  # modules live as long as the process: later collections skip them
         self._loop.call_soon_threadsafe(report)
-        trim()  # imports leave 0.7 MiB of unused heap
 
     async def _run(self, node: Node, is_bound: asyncio.Future[None]) -> None:
         import anyio
