@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from aioquic.buffer import encode_uint_var
+from aioquic.buffer import Buffer, encode_uint_var
 from aioquic.quic.crypto import CryptoPair
-from aioquic.quic.packet import QuicPacketType, QuicProtocolVersion
+from aioquic.quic.packet import QuicPacketType, QuicProtocolVersion, pull_quic_header
 from aioquic.quic.packet_builder import QuicPacketBuilder
 from aioquic.tls import Epoch
 
@@ -58,6 +58,17 @@ def cids(long_header: bytes) -> tuple[bytes, bytes]:
     return long_header[6:at], long_header[at + 1 : at + 1 + long_header[at]]
 
 
+def client_hello(datagram: bytes) -> bytes:
+    """Return the TLS message in a client's first Initial."""
+    buffer = Buffer(data=datagram)
+    header = pull_quic_header(buffer)
+    keys = CryptoPair()
+    keys.setup_initial(cid=header.destination_cid, is_client=False, version=V1)
+    frames = Buffer(data=keys.decrypt_packet(datagram[: header.packet_length], buffer.tell(), 0)[1])
+    assert (frames.pull_uint_var(), frames.pull_uint_var()) == (CRYPTO, 0)
+    return frames.pull_bytes(frames.pull_uint_var())
+
+
 def sealed(connection, payload: bytes) -> bytes:
     """Return a 1-RTT packet of ``connection`` with any payload, correctly encrypted."""
     quic = connection._quic
@@ -69,6 +80,7 @@ def sealed(connection, payload: bytes) -> bytes:
         max_datagram_size=1_400,
         packet_number=quic._packet_number,
     )
+    quic._space.largest_sent_packet = quic._packet_number
     quic._packet_number += 1
     builder.start_packet(QuicPacketType.ONE_RTT, quic._cryptos[Epoch.ONE_RTT])
     payload = payload[:1_300].ljust(3, b"\0")

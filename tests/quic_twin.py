@@ -20,10 +20,12 @@ def twin(quic: FastConnection) -> BoundedConnection:
     shared: list[Any] = [quic.tls, quic._configuration, quic._logger, *quic._crypto_buffers.values()]
     for pair in [*quic._cryptos.values(), *quic._cryptos_initial.values()]:
         shared += [part for keys in (pair.recv, pair.send) for part in (keys.aead, keys.hp)]
-    made = copy.deepcopy(quic, {id(part): part for part in shared if part is not None})
-    made.tls = copy.copy(quic.tls)  # it may contain part of a TLS message
-    made.__class__ = BoundedConnection
-    made._loss.__class__ = QuicPacketRecovery
+    made, loss = object.__new__(BoundedConnection), object.__new__(QuicPacketRecovery)
+    copies = {id(part): part for part in shared if part is not None} | {id(quic): made, id(quic._loss): loss}
+    vars(made).update(copy.deepcopy(vars(quic), copies))
+    vars(loss).update(copy.deepcopy(vars(quic._loss), copies))
+    made.tls = copy.copy(quic.tls)
+    made.tls._receive_buffer = quic.tls._receive_buffer.copy()  # it may contain part of a TLS message
     return made
 
 
@@ -75,6 +77,7 @@ def state(quic: BoundedConnection) -> dict[str, object]:
         ),
         "timer": quic.get_timer(),
         "sent": (sorted(space.sent_packets), space.ack_eliciting_in_flight, space.loss_time),
+        "largest_sent": space.largest_sent_packet,
         "spin": quic._spin_bit,
         "streams": {
             stream_id: (

@@ -301,15 +301,14 @@ def x509_types(context: RawKeyContext) -> None:
 def tamper_with(
     patch: pytest.MonkeyPatch, tamper: Callable[[RawKeyContext], None], *, is_client: bool
 ) -> None:
-    original = RawKeyContext.upgrade.__func__
+    original = RawKeyContext.__init__
 
-    def upgrade(cls, context, expected_peer):
-        ours = original(cls, context, expected_peer)
+    def tampered(ours, *arguments):
+        original(ours, *arguments)
         if ours._is_client is is_client:
             tamper(ours)
-        return ours
 
-    patch.setattr(RawKeyContext, "upgrade", classmethod(upgrade))
+    patch.setattr(RawKeyContext, "__init__", tampered)
 
 
 @pytest.mark.parametrize("version", VERSIONS)

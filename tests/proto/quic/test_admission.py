@@ -9,7 +9,7 @@ from kukuri_sidecar.proto.quic.endpoint import EndpointCore
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
 from quic_net import QuicNet, secret
-from quic_packets import PING, cids, client_initial, crypto
+from quic_packets import PING, cids, client_hello, client_initial, crypto
 
 # Without Retry, to reach the other limits.
 OPEN = {"retry_at_half_open": 10_000, "retry_at_initials_per_s": 1e9}
@@ -130,6 +130,16 @@ def test_a_client_comes_through_a_retry() -> None:
     _, inbound = net.connect(client, server)
     assert inbound.peer == client.id
     assert server.core.counters.retries_sent == 1
+
+
+def test_the_client_hello_is_the_same_after_a_retry() -> None:
+    """RFC 9000 section 17.2.5.3."""
+    net = QuicNet()
+    client, server = net.pair(retry_at_half_open=0)
+    net.connect(client, server)
+    first, second, *_ = (data for _, source, _, data in net.sent if source == client.address)
+    assert cids(first)[0] != cids(second)[0]
+    assert client_hello(first) == client_hello(second)
 
 
 def test_a_retry_token_is_good_for_its_address_its_cid_and_thirty_seconds() -> None:

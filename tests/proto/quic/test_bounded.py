@@ -12,10 +12,19 @@ from pathlib import Path
 
 import pytest
 from aioquic.buffer import encode_uint_var
+from aioquic.quic.packet_builder import QuicDeliveryState
 
 from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.proto.quic import rpk
 from kukuri_sidecar.proto.quic.bounded import MAX_CRYPTO_BYTES, MAX_CRYPTO_RANGES, MAX_RANGES, MAX_SIZES
-from kukuri_sidecar.proto.quic.events import Closed, Progressed, StreamData
+from kukuri_sidecar.proto.quic.events import (
+    Closed,
+    NoteReceived,
+    Progressed,
+    StreamData,
+    StreamReset,
+    StreamStopped,
+)
 from kukuri_sidecar.proto.quic.limits import KIB, MIB, QuicLimits
 from quic_net import QuicNet
 from quic_packets import client_initial, crypto, sealed
@@ -111,6 +120,22 @@ def test_half_a_window_is_the_step_of_credit() -> None:
     assert outstanding(inbound) <= CONNECTION_WINDOW
 
 
+def test_announced_credit_excludes_unread_data() -> None:
+    """When credit is sent again after a loss, aioquic must not add what has arrived meanwhile."""
+    net = QuicNet()
+    client, server = net.pair()
+    dialled, inbound = net.connect(client, server)
+    server.is_stalled = True
+    up = dialled.open_uni()
+    dialled.send(up, bytes(MIB), is_end=False)
+    client.pump()
+    net.run(5)
+    inbound._quic._on_max_stream_data_delivery(QuicDeliveryState.LOST, inbound._quic._streams[up])
+    push(server, inbound)
+    net.run(5)
+    assert len(server.data(up)) == WINDOW
+
+
 def test_all_streams_together_share_the_connection_window() -> None:
     net = QuicNet()
     client, server = net.pair()
@@ -168,15 +193,16 @@ def test_holes_in_every_stream_stay_within_the_connection_window() -> None:
 
 
 @pytest.mark.parametrize(
-    ("fragments", "survives"), [(MAX_RANGES - 1, True), (MAX_RANGES, True), (MAX_RANGES + 1, False)]
+    ("spacing", "bound"), [(1_000, MAX_RANGES), (2, 64)], ids=["our bound", "aioquic's for dense gaps"]
 )
-def test_a_stream_of_holes_ends_the_connection(fragments: int, survives: bool) -> None:
+@pytest.mark.parametrize(("over", "survives"), [(-1, True), (0, True), (1, False)])
+def test_a_stream_of_holes_ends_the_connection(spacing: int, bound: int, over: int, survives: bool) -> None:
     net = QuicNet()
     client, server = net.pair()
     dialled, _ = net.connect(client, server)
     up = dialled.open_uni()
-    for n in range(fragments):
-        place(dialled._quic, dialled._quic._streams[up], 2 * n + 1)
+    for n in range(bound + over):
+        place(dialled._quic, dialled._quic._streams[up], spacing * n + 1)
         push(client, dialled)
     net.run(0.2)
     assert bool(server.live) is survives
@@ -198,17 +224,16 @@ def test_a_stream_of_holes_costs_little_cpu() -> None:
         server.core.receive([(data, client.address)], net.now)
         server.core.transmit(net.now)
     assert not server.core.connections
-    assert time.process_time() - cpu < 0.2  # only 256 of 2,000 are processed; all of them would take a second
+    assert time.process_time() - cpu < 0.2  # only 65 of 2,000 are processed; all of them would take a second
 
 
 # --- the handshake, before the peer is authenticated --------------------------------------------------------
 
 
 def test_handshake_data_is_bounded_before_authentication() -> None:
-    """aioquic 1.7.2 collects a TLS message of up to 16 MiB and copies it again with every packet."""
     net = QuicNet()
     server = net.host(2, limits=QuicLimits(handshake_deadline_s=60))
-    message = b"\x01\xff\xff\xff" + bytes(MIB)  # a ClientHello that declares 16 MiB
+    message = b"\x01\x01\x00\x00" + bytes(MIB)  # a ClientHello of 64 KiB, the most that aioquic accepts
     fed = 0
     for n in range(200):
         piece = message[fed : fed + 1_000]
@@ -239,6 +264,18 @@ def test_holes_in_the_handshake_are_counted(holes: int, survives: bool) -> None:
     server.core.receive([(client_initial(frames), client_address())], net.now)
     server.core.transmit(net.now)
     assert bool(server.core.connections) is survives
+
+
+def test_a_handshake_may_take_as_long_as_configured() -> None:
+    """aioquic alone gives up after 10 s."""
+    net = QuicNet()
+    server = net.host(2, limits=QuicLimits(handshake_deadline_s=20))
+    server.core.receive([(client_initial(crypto(0, b"\1")), client_address())], net.now)
+    server.pump()
+    net.run(19.9)
+    assert server.core.half_open == 1
+    net.run(0.2)
+    assert server.core.half_open == 0
 
 
 def client_address() -> tuple[str, int]:
@@ -401,6 +438,58 @@ def test_acknowledging_what_was_never_sent_ends_the_connection(ahead: int, survi
     server.core.receive([(sealed(dialled, ack), client.address)], net.now)
     server.pump()
     assert bool(server.live) is survives
+
+
+@pytest.mark.parametrize("event", [StreamReset, StreamStopped])
+def test_reset_and_stop_wait_until_the_peer_allows_the_stream(event: type) -> None:
+    """Either frame would open the stream, and the peer would close with STREAM_LIMIT_ERROR."""
+    net = QuicNet()
+    client, server = net.pair(streams_bidi=1)
+    dialled, inbound = net.connect(client, server)
+    allowed, blocked = 0, 4
+    for stream in (allowed, blocked):
+        dialled._quic.send_stream_data(stream, b"x")
+    (dialled.reset if event is StreamReset else dialled.stop_receiving)(blocked, 7)
+    client.pump()
+    net.run(1)
+    assert server.live
+    assert not server.of(event)
+    for host, connection in ((client, dialled), (server, inbound)):
+        connection.send(allowed, b"", is_end=True)
+        host.pump()
+    net.run(10)
+    assert [(e.stream_id, e.code) for e in server.of(event)] == [(blocked, 7)]
+
+
+def test_a_stop_after_our_end_is_reported() -> None:
+    net = QuicNet()
+    client, server = net.pair()
+    dialled, inbound = net.connect(client, server)
+    server.is_stalled = True
+    up = dialled.open_uni()
+    dialled.send(up, bytes(WINDOW + 1), is_end=True)
+    client.pump()
+    net.run(5)
+    inbound.stop_receiving(up, 7)
+    server.pump()
+    net.run(1)
+    assert [(e.stream_id, e.code) for e in client.of(StreamStopped)] == [(up, 7)]
+    assert dialled.acked(up) == WINDOW
+
+
+@pytest.mark.parametrize(("size", "arrives"), [(17, True), (18, True), (19, False)])
+def test_a_note_above_the_peers_limit_is_dropped(
+    size: int, arrives: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rpk, "MAX_DATAGRAM_FRAME_BYTES", 20)  # type and length take two
+    net = QuicNet()
+    client, server = net.pair()
+    dialled, _ = net.connect(client, server)
+    dialled.send_note(bytes(size))
+    client.pump()
+    net.run(1)
+    assert bool(server.of(NoteReceived)) is arrives
+    assert server.live
 
 
 def test_what_breaks_in_the_library_ends_one_connection_only() -> None:

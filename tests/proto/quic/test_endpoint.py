@@ -645,7 +645,7 @@ def test_a_peer_that_acknowledges_nothing_is_not_acknowledged_for_ever(
 
 @pytest.mark.parametrize("seed", range(4))
 def test_after_a_deadline_the_next_one_is_later(seed: int) -> None:
-    """aioquic 1.7.2 does nothing at the exact deadline of its loss timer; without a correction this loops."""
+    """aioquic does nothing at the exact deadline of its loss timer; without a correction this loops."""
     net = QuicNet(seed, loss=0.2)
     client, server = net.pair()
     dialled = client.dial(server, timeout_s=30)

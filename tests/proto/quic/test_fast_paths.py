@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from aioquic.buffer import encode_uint_var
 from aioquic.quic.packet import QuicErrorCode
+from aioquic.quic.packet_builder import QuicDeliveryState
 from aioquic.tls import Epoch
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -213,6 +214,22 @@ def test_a_transfer_takes_the_short_ways(monkeypatch: pytest.MonkeyPatch) -> Non
     packets = client.core.counters.datagrams_out - before
     assert packets > 700
     assert len(long_ways) < packets / 20
+
+
+@pytest.mark.parametrize("is_unidirectional", [True, False])
+def test_credit_that_aioquic_withholds_does_not_disable_the_fast_path(is_unidirectional: bool) -> None:
+    """It batches MAX_STREAMS, and sends no MAX_STREAM_DATA once the stream's final size is known."""
+    net = QuicNet()
+    client, server = net.pair()
+    dialled, inbound = net.connect(client, server)
+    stream = dialled._quic.get_next_available_stream_id(is_unidirectional)
+    dialled._quic.send_stream_data(stream, b"")
+    dialled.send(stream, b"x", is_end=True)
+    client.pump()
+    net.run(1)
+    if not is_unidirectional:
+        inbound._quic._on_max_stream_data_delivery(QuicDeliveryState.LOST, inbound._quic._streams[stream])
+    assert inbound._quic._streams_to_serve() is not None
 
 
 def test_without_them_everything_works() -> None:

@@ -10,10 +10,21 @@ import pytest
 
 from kukuri_sidecar.proto import quic
 from kukuri_sidecar.proto.quic import library
+from kukuri_sidecar.proto.quic.fast_acks import FastRecovery
+from kukuri_sidecar.proto.quic.fast_send import FastConnection
+from kukuri_sidecar.proto.quic.rpk import RawKeyContext
 
 
 def test_every_function_we_lean_on_is_the_reviewed_one() -> None:
     assert library.changed_sources() == []
+
+
+@pytest.mark.parametrize("subclass", [FastConnection, FastRecovery, RawKeyContext])
+def test_every_override_is_on_the_review_list(subclass: type) -> None:
+    *ours, base, _ = subclass.__mro__
+    names = {name for one in ours for name in vars(one) if name in vars(base) and not name.startswith("__")}
+    assert names
+    assert {f"{base.__name__}.{name}" for name in names} <= library.REVIEWED.keys()
 
 
 def test_a_changed_function_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,10 +32,10 @@ def test_a_changed_function_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     assert library.changed_sources() == ["QuicConnection.close"]
 
 
-@pytest.mark.parametrize("version", ["1.7.1", "1.7.3", "2.0.0"])
+@pytest.mark.parametrize("version", ["1.9.2", "1.9.4", "2.0.0"])
 def test_another_release_is_refused_with_advice(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(aioquic, "__version__", version)
-    with pytest.raises(ImportError, match=rf"{version} is installed. Install aioquic==1\.7\.2"):
+    with pytest.raises(ImportError, match=rf"{version} is installed. Install aioquic==1\.9\.3"):
         importlib.reload(quic)
     monkeypatch.undo()
     importlib.reload(quic)

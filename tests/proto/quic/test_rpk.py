@@ -152,15 +152,14 @@ def test_a_false_server_is_refused_and_never_connected(
 
 
 def _tamper_one_side(monkeypatch: pytest.MonkeyPatch, tamper: Tamper, *, is_client: bool) -> None:
-    original = RawKeyContext.upgrade.__func__
+    original = RawKeyContext.__init__
 
-    def upgrade(cls, context, expected_peer):
-        ours = original(cls, context, expected_peer)
+    def tampered(ours, *arguments):
+        original(ours, *arguments)
         if ours._is_client is is_client:
             tamper(ours)
-        return ours
 
-    monkeypatch.setattr(RawKeyContext, "upgrade", classmethod(upgrade))
+    monkeypatch.setattr(RawKeyContext, "__init__", tampered)
 
 
 def test_a_server_with_the_dialled_key_on_display_but_not_in_hand_is_refused(

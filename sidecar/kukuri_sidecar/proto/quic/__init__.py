@@ -5,8 +5,8 @@ compatible with iroh's endpoints. Read in this order: ``limits``, ``endpoint``, 
 ``rpk``; then ``fast_receive`` and ``fast_send``, which handle frequent packets in fewer steps than aioquic.
 
 It extends aioquic by subclassing: ``rpk`` authenticates both sides by raw public keys, ``bounded`` ties flow
-control to what the application has read (stock aioquic lets a peer allocate 1 GiB with eleven one-byte
-frames), ``congestion`` tolerates random loss, ``endpoint``, ``connection`` and ``admission`` keep one table
+control to what the application has read (stock aioquic grants credit for data that nobody has
+read), ``congestion`` tolerates random loss, ``endpoint``, ``connection`` and ``admission`` keep one table
 of connections with limits on half-open ones, Retry, stateless resets, and dials that try several addresses at
 once. Closed connections are freed explicitly, because garbage collection is too slow during a flood.
 ``fast_receive``, ``fast_send`` and ``fast_acks`` handle runs of the frequent packets at a fifth of the cost
@@ -19,7 +19,7 @@ import aioquic
 
 from kukuri_sidecar.left_out import left_out
 
-TESTED_AIOQUIC = "1.7.2"
+TESTED_AIOQUIC = "1.9.3"
 
 if aioquic.__version__ != TESTED_AIOQUIC:
     raise ImportError(
@@ -41,11 +41,6 @@ with left_out(
 ):
     import aioquic.quic.connection
     import aioquic.tls
-
-# aioquic looks up keys and packet spaces by epoch, several times per packet, and an Enum hashes its name in
-# Python code. Members are equal only to themselves, so a hash of the address is correct and faster. It must
-# be set before any dict has epochs as keys.
-aioquic.tls.Epoch.__hash__ = object.__hash__  # type: ignore[method-assign]
 
 # Every connection builds a table of the epochs that allow each frame: 7 KiB that all can share.
 aioquic.quic.connection.EPOCHS = cache(aioquic.quic.connection.EPOCHS)

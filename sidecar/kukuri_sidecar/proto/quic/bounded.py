@@ -1,13 +1,12 @@
 """QuicConnection with bounded memory: flow control credit follows what the application has consumed.
 
-This is a security boundary. aioquic 1.7.2 doubles its windows with the highest offset *seen* and fills gaps
-with zeros: eleven 1-byte frames cost 1 GiB (aioquic issue #589). Its TLS layer collects messages of up to 16
-MiB before the peer is authenticated. The limits here:
+This is a security boundary. aioquic grants credit as soon as data arrives in order, even if the application
+never reads it, and buffers 512 KiB per epoch before the peer is authenticated. The limits here:
 
     connection credit  = bytes consumed + connection window
     stream credit      = bytes consumed of that stream + stream window
     reassembly buffers <= connection window together, because flow control counts gaps like data
-    ranges             <= 256 per stream (insertion is linear, so gaps would cost quadratic CPU time)
+    ranges             <= 256 per stream (aioquic also limits them to 64 plus one per KiB buffered)
     CRYPTO             <= 64 KiB and 64 ranges per epoch, ever
 
 Credit is announced in steps of half a window: one small frame per 128 KiB of a stream.
@@ -27,6 +26,7 @@ from aioquic.quic.connection import (
     QuicReceiveContext,
 )
 from aioquic.quic.crypto import CryptoPair, NoCallback
+from aioquic.quic.events import StopSendingReceived
 from aioquic.quic.packet import QuicErrorCode
 from aioquic.quic.recovery import QuicPacketSpace
 from aioquic.quic.stream import QuicStream
@@ -74,6 +74,7 @@ class BoundedConnection(QuicConnection):
     """One connection with raw keys. Its owner takes the events and reports them: ``delivered``, ``ended``."""
 
     tls: RawKeyContext  # set by ``_initialize``
+    _space: QuicPacketSpace  # of 1-RTT packets; set by ``_initialize``
 
     def __init__(
         self, *, limits: QuicLimits, expected_peer: EndpointId | None, reset_key: bytes, **arguments: Any
@@ -92,6 +93,7 @@ class BoundedConnection(QuicConnection):
         self._sizes: dict[int, int] = {}
         self._freed: set[int] = set()  # streams whose sending side was reset, by us or by STOP_SENDING
         self._ack_delay = limits.ack_delay_s
+        self._local_max_data_window = 0  # aioquic grants no credit of its own; ``_credit`` does
         for limit, value in (
             (self._local_max_streams_uni, limits.streams_uni),
             (self._local_max_streams_bidi, limits.streams_bidi),
@@ -170,7 +172,8 @@ class BoundedConnection(QuicConnection):
         for space in self._spaces.values():
             space.sent_packets.clear()  # their callbacks refer to this connection
         library._QuicConnection__frame_handlers = {}
-        library._loss._send_probe = library.tls.alpn_cb = library.tls.update_traffic_key_cb = None
+        library._loss._send_probe = None
+        library.tls.alpn_cb = library.tls.received_extensions_cb = library.tls.update_traffic_key_cb = None
 
     def peer_reset_tokens(self) -> list[bytes]:
         """Return the stateless reset tokens of the peer's connection ids (RFC 9000 section 10.3.1)."""
@@ -220,13 +223,13 @@ class BoundedConnection(QuicConnection):
     @property
     def last_received(self) -> float:
         """When the newest 1-RTT packet of the peer arrived; -inf before the first."""
-        at = self._spaces[Epoch.ONE_RTT].largest_received_time
+        at = self._space.largest_received_time
         return -inf if at is None else at
 
-    @property
-    def takes_notes(self) -> bool:
-        """Return whether the peer accepts DATAGRAM frames (RFC 9221 section 3)."""
-        return bool(self._remote_max_datagram_frame_size)
+    def takes_note(self, size_bytes: int) -> bool:
+        """Return whether the peer accepts a DATAGRAM frame with so much data (RFC 9221 section 3)."""
+        capacity = self.get_datagram_frame_capacity()
+        return capacity is not None and size_bytes <= capacity
 
     def path_changed(self) -> None:
         """Handle a change of the path to the peer.
@@ -237,18 +240,17 @@ class BoundedConnection(QuicConnection):
     @property
     def newest_packet(self) -> int:
         """Number of the newest 1-RTT packet of the peer; -1 before the first."""
-        return self._spaces[Epoch.ONE_RTT].largest_received_packet
+        return self._space.largest_received_packet
 
     @property
     def pure_acks(self) -> int:
         """Number of packets on record that need no acknowledgement; removed when a later packet gets one."""
-        space = self._spaces[Epoch.ONE_RTT]
-        return len(space.sent_packets) - space.ack_eliciting_in_flight
+        return len(self._space.sent_packets) - self._space.ack_eliciting_in_flight
 
     @property
     def is_waiting_for_ack(self) -> bool:
         """Return whether a packet is in flight that the peer must acknowledge."""
-        return bool(self._spaces[Epoch.ONE_RTT].ack_eliciting_in_flight)
+        return bool(self._space.ack_eliciting_in_flight)
 
     @property
     def has_events(self) -> bool:
@@ -290,7 +292,6 @@ class BoundedConnection(QuicConnection):
         total = reading.consumed + reading.unread
         if stream is not None:
             total = max(total, stream.receiver.highest_offset)  # the final size (stream.py handle_reset)
-            stream.receiver._buffer.clear()
         self._credit(total - reading.consumed)
         return not reading.is_dropped
 
@@ -400,7 +401,7 @@ class BoundedConnection(QuicConnection):
         stream = self._streams.get(stream_id)
         if stream is None or not self._stream_can_send(stream_id):
             return
-        stream.sender.reset(code)
+        stream.sender.reset(error_code=code)
         if stream.sender._reset_error_code is not None:
             self._free_sender(stream_id)
 
@@ -424,29 +425,21 @@ class BoundedConnection(QuicConnection):
         if len(self._sizes) > MAX_SIZES:
             del self._sizes[next(iter(self._sizes))]
 
-    # --- overrides of aioquic 1.7.2, each with the line of the original ------------------------------------
+    # --- overrides of aioquic ------------------------------------------------------------------------------
 
-    # connection.py:1798: sets up TLS for X.509 certificates.
     def _initialize(self, peer_cid: bytes) -> None:
         super()._initialize(peer_cid)
-        RawKeyContext.upgrade(self.tls, self._expected_peer)
+        self.tls = RawKeyContext(self.configuration, self.tls, self._expected_peer)
+        self._handshake_deadline = None  # aioquic's fixed 10 s would cut ``handshake_deadline_s`` short
+        self._space = self._spaces[Epoch.ONE_RTT]
         window: Any = PacketWindow()  # Any: has the interface of aioquic's own
-        self._spaces[Epoch.ONE_RTT].received_packets = window
+        self._space.received_packets = window
 
-    # connection.py:1319: called when the peer's extensions are first known, before anything is signed.
-    def _alpn_handler(self, alpn_protocol: str) -> None:
-        self.tls.require_raw_keys()
-        super()._alpn_handler(alpn_protocol)
-
-    # connection.py:1900: accepts acknowledgements of packets that were never sent, and then resends
-    # everything.
+    # aioquic has no event for acknowledgements.
     def _handle_ack_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         self.acks_arrived = True
         start = buf.tell()
         largest = buf.pull_uint_var()
-        # RFC 9000 section 13.1; all packet spaces share one numbering here.
-        if largest >= self._packet_number:
-            raise _broken(frame_type, "acknowledged what was never sent", QuicErrorCode.PROTOCOL_VIOLATION)
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
         sent: Any = self._spaces[context.epoch].sent_packets  # Any: the times are optional, but always set
         # The peer's delay counts from the largest packet. The oldest one was sent earlier, and so waited
@@ -457,14 +450,13 @@ class BoundedConnection(QuicConnection):
         buf.seek(start)
         super()._handle_ack_frame(context, frame_type, buf)
 
-    # connection.py:2469: delays the acknowledgement, to combine it with others. That of a keep-alive finds
-    # none, and the delay would only wake us once more.
+    # The acknowledgement of a keep-alive has nothing to wait for, so a delay would only add a wake-up.
     def _handle_ping_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         super()._handle_ping_frame(context, frame_type, buf)
         if context.epoch is Epoch.ONE_RTT:
-            self._spaces[Epoch.ONE_RTT].ack_at = context.time
+            self._space.ack_at = context.time
 
-    # connection.py:1982: buffers 512 KiB behind a gap, and TLS messages of up to 16 MiB, for any peer.
+    # aioquic buffers 512 KiB behind a gap, for any peer.
     def _handle_crypto_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         offset, length = buf.pull_uint_var(), buf.pull_uint_var()
@@ -475,7 +467,15 @@ class BoundedConnection(QuicConnection):
         if len(self._crypto_streams[context.epoch].receiver._ranges) > MAX_CRYPTO_RANGES:
             raise _broken(frame_type, "too many gaps in the handshake", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
 
-    # connection.py:2611: accepts any number of gaps.
+    # aioquic reports no STOP_SENDING after our FIN, but the owner may still wait for that data to arrive.
+    def _handle_stop_sending_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
+        start = buf.tell()
+        stream_id, code = buf.pull_uint_var(), buf.pull_uint_var()
+        buf.seek(start)
+        super()._handle_stop_sending_frame(context, frame_type, buf)
+        if self._streams[stream_id].sender._buffer_fin is not None:
+            self._events.append(StopSendingReceived(error_code=code, stream_id=stream_id))
+
     def _handle_stream_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         stream_id = buf.pull_uint_var()
@@ -483,39 +483,24 @@ class BoundedConnection(QuicConnection):
         super()._handle_stream_frame(context, frame_type, buf)
         # The peer may wait for this acknowledgement before it closes.
         if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:
-            self._spaces[Epoch.ONE_RTT].ack_at = context.time
+            self._space.ack_at = context.time
         stream = self._streams.get(stream_id)
         if stream is not None and len(stream.receiver._ranges) > MAX_RANGES:
             raise _broken(frame_type, "too many gaps", QuicErrorCode.INTERNAL_ERROR)
 
-    # connection.py:3114: uses random tokens. Ours can be computed again by a process that has lost its state.
+    # aioquic uses random tokens. Ours can be computed again by a process that has lost its state.
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
         for cid in self._host_cids:
             if not cid.was_sent:
                 cid.stateless_reset_token = self._reset_token(cid.cid)
 
-    # connection.py:3923: doubles MAX_DATA when half of it was *seen*; here only `consume` raises it.
-    def _write_connection_limits(self, builder: QuicPacketBuilder, space: QuicPacketSpace) -> None:
-        limit = self._local_max_data
-        used, limit.used = limit.used, 0
-        try:
-            super()._write_connection_limits(builder, space)
-        finally:
-            limit.used = used
-
-    # connection.py:4229: the same per stream. Called for every stream and packet, so it returns early.
     def _write_stream_limits(
         self, builder: QuicPacketBuilder, space: QuicPacketSpace, stream: QuicStream
     ) -> None:
-        if stream.max_stream_data_local_sent == stream.max_stream_data_local:
-            return
-        receiver = stream.receiver
-        highest, receiver.highest_offset = receiver.highest_offset, 0
-        try:
+        if stream.max_stream_data_local_sent != stream.max_stream_data_local:
+            stream.max_stream_data_local_window = 0  # aioquic grants no credit of its own; ``consume`` does
             super()._write_stream_limits(builder, space, stream)
-        finally:
-            receiver.highest_offset = highest
 
     def _reset_token(self, cid: bytes) -> bytes:
         return reset_token(self._reset_key, cid)

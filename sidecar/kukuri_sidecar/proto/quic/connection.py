@@ -534,7 +534,7 @@ class ConnectionCore:
 
     def send_note(self, data: bytes) -> None:
         """Send a note of up to ``MAX_NOTE_BYTES`` beside the streams (RFC 9221); it can get lost."""
-        if self.phase is Phase.LIVE and not self.is_closed and self._quic.takes_notes:
+        if self.phase is Phase.LIVE and not self.is_closed and self._quic.takes_note(len(data)):
             self._quic.send_datagram_frame(data)
             self._touch()
 

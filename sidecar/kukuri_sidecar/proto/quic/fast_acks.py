@@ -82,12 +82,6 @@ class SentPacket:
 class FastRecovery(QuicPacketRecovery):
     """aioquic's loss recovery, preceded by a step that settles whole flights."""
 
-    @classmethod
-    def upgrade(cls, recovery: QuicPacketRecovery) -> None:
-        """Turn a recovery object that aioquic created into a FastRecovery."""
-        recovery.__class__ = cls
-
-    # Overrides aioquic's recovery.py:257.
     def on_ack_received(
         self, *, ack_rangeset: RangeSet, ack_delay: float, now: float, space: QuicPacketSpace
     ) -> None:

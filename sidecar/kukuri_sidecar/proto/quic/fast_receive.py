@@ -1,6 +1,6 @@
 """Fast path for receiving: 1-RTT packets with stream data or ACKs, on the known path of a known peer.
 
-aioquic 1.7.2 has no hot spot; its time goes into many small Python steps, so only fewer steps per packet
+aioquic has no hot spot; its time goes into many small Python steps, so only fewer steps per packet
 help. Any packet that is not a frequent case goes to aioquic before state has changed, and so does the rest of
 a packet from its first rare frame on. All limits of ``bounded.py`` hold: a frame that would touch a
 reassembly buffer or a limit counts as rare.
@@ -99,7 +99,7 @@ class FastReceive(BoundedConnection):
             and self._quic_logger is None
             and not self._cryptos[Epoch.ZERO_RTT].recv.is_valid()
         ):
-            self._receiving = self._cryptos[Epoch.ONE_RTT].recv, self._spaces[Epoch.ONE_RTT]
+            self._receiving = self._cryptos[Epoch.ONE_RTT].recv, self._space
             self._ack_delay = max(self._ack_delay, self._limits.lone_ack_s)
         return self._receiving
 
@@ -111,7 +111,6 @@ class FastReceive(BoundedConnection):
         super().acknowledge_late()
         self._full_bytes = inf
 
-    # Overrides aioquic's connection.py:743.
     def receive_datagram(self, data: bytes, addr: Any, now: float) -> None:
         """Handle one datagram, as aioquic does."""
         self.receive_run([data], addr, now)

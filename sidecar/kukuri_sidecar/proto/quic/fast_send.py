@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from aioquic._buffer import Buffer
 from aioquic.quic.packet import QuicPacketType, push_ack_frame
@@ -54,14 +54,21 @@ class FastConnection(FastReceive):
     def __init__(self, **arguments: Any) -> None:
         # Any: BoundedConnection's own keyword arguments, unchanged.
         super().__init__(**arguments)
-        FastRecovery.upgrade(self._loss)
-        self._pacer = self._loss._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
+        self._loss = FastRecovery(
+            congestion_control_algorithm=self.configuration.congestion_control_algorithm,
+            initial_rtt=self.configuration.initial_rtt,
+            max_datagram_size=self._max_datagram_size,
+            peer_completed_address_validation=not self._is_client,
+            send_probe=self._send_probe,
+        )
+        self._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
+        self._loss._pacer = cast("Any", self._pacer)  # Any: has the interface of aioquic's own
         self._mtu = PathMtu(self._max_datagram_size, self._limits.probed_datagram_bytes)
 
     def _arm_sending(self) -> Any:
         if self._handshake_confirmed and self._quic_logger is None:
             crypto = self._crypto_streams[Epoch.ONE_RTT].sender
-            self._sending = self._cryptos[Epoch.ONE_RTT], self._spaces[Epoch.ONE_RTT], crypto
+            self._sending = self._cryptos[Epoch.ONE_RTT], self._space, crypto
         return self._sending
 
     def _streams_to_serve(self) -> deque[Any] | None:
@@ -77,11 +84,12 @@ class FastConnection(FastReceive):
             or len(self._network_paths) > 1
             or path.remote_challenges
             or not path.is_validated
-            or self._remote_preferred_address is not None
+            or self._local_max_data.sent != self._local_max_data.value
         ):
             return None
-        for limit in (self._local_max_data, self._local_max_streams_uni, self._local_max_streams_bidi):
-            if limit.sent != limit.value:
+        for limit in (self._local_max_streams_uni, self._local_max_streams_bidi):
+            # aioquic holds MAX_STREAMS back until it grants more streams than the peer has left.
+            if limit.sent != limit.value and limit.value - limit.sent > limit.sent - limit.used:
                 return None
         if self._has_new_cids:
             if not all(cid.was_sent for cid in self._host_cids):
@@ -94,7 +102,10 @@ class FastConnection(FastReceive):
             if (
                 receiver.stop_pending
                 or sender.reset_pending
-                or stream.max_stream_data_local_sent != stream.max_stream_data_local
+                or (
+                    stream.max_stream_data_local_sent != stream.max_stream_data_local
+                    and receiver.final_size is None
+                )
                 or (receiver.is_finished and sender.is_finished)
             ):
                 return None
@@ -107,7 +118,6 @@ class FastConnection(FastReceive):
                     sender.buffer_is_empty = True
         return serve
 
-    # Overrides aioquic's connection.py:523.
     def datagrams_to_send(self, now: float) -> list[tuple[bytes, Any]]:
         """Return the datagrams to send now, as aioquic does."""
         armed = self._sending or self._arm_sending()
@@ -136,8 +146,7 @@ class FastConnection(FastReceive):
             flight += self._probe(size, pair, space, now)
         return flight
 
-    # Overrides aioquic's connection.py:667. A confirmed connection has one packet space and, mostly, one
-    # path.
+    # A confirmed connection has one packet space and, mostly, one path.
     def get_timer(self) -> float | None:
         """Return when to call ``handle_timer``, as aioquic does."""
         armed = self._sending
@@ -160,12 +169,10 @@ class FastConnection(FastReceive):
         self._mtu.doubt()
         self._use_mtu()
 
-    # Overrides aioquic's connection.py:3114.
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
         self._has_new_cids = True
 
-    # Overrides aioquic's connection.py:2794.
     def _on_new_connection_id_delivery(
         self, delivery: QuicDeliveryState, connection_id: QuicConnectionId
     ) -> None:
@@ -191,7 +198,7 @@ class FastConnection(FastReceive):
         self._use_mtu()
 
     def _use_mtu(self) -> None:
-        self._max_datagram_size = self._pacer._max_datagram_size = self._mtu.size
+        self._max_datagram_size = self._pacer.max_datagram_size = self._mtu.size
 
     def _header_start(self, pair: Any) -> bytes:
         first = 0x40 | self._spin_bit << 5 | pair.key_phase << 2 | NUMBER_BYTES - 1
@@ -307,6 +314,7 @@ class FastConnection(FastReceive):
                     control.on_packet_sent(packet=sent)
         control.bytes_in_flight += in_flight
         self._packet_number = number
+        space.largest_sent_packet = number - 1
         return _protect(prefix, first_number, bodies, keys.hp, self._network_paths[0])
 
     def _ack(self, space: Any, now: float) -> bytes:

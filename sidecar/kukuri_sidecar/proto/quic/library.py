@@ -12,75 +12,71 @@ from collections.abc import Callable
 from typing import Any
 
 from aioquic import _crypto, tls
-from aioquic.quic import connection, crypto, packet_builder, recovery, stream
+from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery, stream
 
-# Overridden in bounded.py and rpk.py; each comment says what the override changes.
+# Overridden in bounded.py, rpk.py and fast_send.py; each comment says what for.
 _OVERRIDDEN: dict[str, str] = {
-    "QuicConnection._initialize": "6a41681e541c05d7",  # rpk: raw keys instead of X.509
-    "QuicConnection._alpn_handler": "11a969d2855d2446",  # rpk: refuse a peer without extensions 19 and 20
-    "QuicConnection._handle_ack_frame": "a9cf2707aa0f99a5",  # bounded: detects that acknowledgements arrived
-    "QuicConnection._handle_crypto_frame": "e77f8695d9acaf8e",  # bounded: 64 KiB per epoch
-    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",  # bounded: acknowledges at once
-    "QuicConnection._handle_stream_frame": "8c79348a854e307d",  # bounded: 256 ranges
-    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # bounded: lasting reset tokens
-    "QuicConnection._write_connection_limits": "02c42c5455ae1a31",  # bounded: credit follows consumption
-    "QuicConnection._write_stream_limits": "398d4a898f7c580f",  # bounded: the same per stream
-    "Context._set_peer_certificate": "beec9ba2af2e1e68",  # rpk
-    "Context._client_handle_certificate": "01c4c79fe49cc12c",  # rpk
-    "Context._server_handle_certificate": "8300245453e1b8ee",  # rpk
+    "QuicConnection._initialize": "0f14f921818841fe",  # raw keys instead of X.509
+    "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",  # reports acknowledgements and their delay
+    "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",  # 64 KiB per epoch
+    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",  # acknowledges at once
+    "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",  # reports it after our FIN too
+    "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",  # 256 ranges; acknowledges a FIN at once
+    "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",  # notices a lost connection id
+    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # reset tokens that survive a restart
+    "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",  # credit follows consumption
+    "Context._set_peer_certificate": "492eec334d44a975",  # parses and checks the raw key
+    "Context._server_handle_certificate": "bb479a368cd22382",  # refuses a client without a key
 }
 
-# Not overridden, but our limits or decisions depend on how they work.
+# Not overridden; each comment says what we rely on.
 _RELIED_ON: dict[str, str] = {
-    "QuicConnection.close": "f24ea1b2912e68d7",
-    "QuicConnection.datagrams_to_send": "f4eb22c8add260fe",
-    "QuicConnection.get_timer": "07184a05f894e968",
-    "QuicConnection.handle_timer": "8ebd76a179bf5e25",
-    "QuicConnection._close_begin": "d8cdcfd4513906bf",
-    "QuicConnection._close_end": "7e32d95840a68634",
-    "QuicConnection._get_or_create_stream": "aee09c84cd0da114",
-    "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",
-    "QuicConnection._serialize_transport_parameters": "be651f3ddfcd3f39",
-    "QuicPacketRecovery.on_packet_sent": "a83baa6e05702f89",
-    "QuicStreamReceiver.handle_frame": "c54bce9f11e6f2de",
-    "QuicStreamReceiver.handle_reset": "3a2b7a53512a95cc",
-    "QuicStreamSender.on_data_delivery": "675e1c2812ea3744",
-    "QuicStreamSender.reset": "76d86e366e8e0ef7",
-    "QuicStreamSender.write": "77d188425093015b",
-    "Context._check_certificate_verify_signature": "68c355898f7e639f",
-    "Context._client_handle_finished": "4b7a3ac83d777857",
-    "Context.handle_message": "6a388255ca3f2fca",
+    "QuicConnection.__init__": "b54aada3bcf531ff",  # nothing keeps the loss recovery that we replace
+    "QuicConnection.close": "ca0f2991aa0c08af",  # sets the close event at once
+    "QuicConnection.handle_timer": "8c01e89622f48649",  # a timeout ends without a close frame
+    "QuicConnection._close_begin": "d8cdcfd4513906bf",  # DRAINING means that the peer closed
+    "QuicConnection._close_end": "7e32d95840a68634",  # TERMINATED keeps the close event
+    "QuicConnection._get_or_create_stream": "aee09c84cd0da114",  # enforces our stream limits
+    "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",  # confirms a client's handshake
+    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",  # announces our limits and token
+    "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",  # a window of 0 grants no credit
+    "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",  # works with our SentPacket and Pacer
+    "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",  # the highest offset becomes the final size
+    "QuicStreamSender.on_data_delivery": "3ee0450b885bb875",  # accepts joined ranges
+    "QuicStreamSender.reset_at": "82c73590b293294a",  # the buffer is not read after a reset
+    "QuicStreamSender.write": "47dd1468b27c0bb9",  # its offsets give the backlog
+    "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",  # needs only ``public_key``
+    "Context._client_handle_finished": "4b7a3ac83d777857",  # sends and proves our raw key
+    "Context.handle_message": "fb4709c0de95411a",  # needs only what ``end_handshake`` keeps
 }
 
-# Bypassed by fast_receive.py, fast_send.py, fast_acks.py and pacing.py for frequent packets.
-_STEPPED_AROUND: dict[str, str] = {
-    "QuicConnection.receive_datagram": "3c7f29826050cbfe",
-    "QuicConnection._payload_received": "612b67759a96c701",
-    "QuicConnection._write_application": "c37bf64378f72b2f",
-    "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",
-    "QuicConnection._write_stream_frame": "9bc0be962394a322",
-    "QuicConnection._flush_builder": "ac4bd66d7c3892df",
-    "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",
-    "QuicConnection._idle_timeout": "8549f45b09415b1a",
-    "QuicPacketRecovery.on_ack_received": "1a7c693479084333",
-    "QuicPacketRecovery._on_packets_lost": "77a0ba7595137455",
-    "QuicPacketPacer.update_bucket": "a0ddbc96c1e54876",
-    "QuicPacketPacer.next_send_time": "292b9964362e62b5",
-    "QuicPacketPacer.update_after_send": "45868b0afc098716",
-    "QuicPacketPacer.update_rate": "ec763995d3603cb4",
-    "QuicPacketNumberWindow.__contains__": "f090921fc0437712",
-    "QuicPacketNumberWindow.add": "214572547bed64df",
-    "QuicStreamSender.get_frame": "c9d68a424b94b52b",
-    "QuicPacketBuilder._end_packet": "585948d0382505b3",
-    "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",
-    "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",
-    "AEAD.decrypt": "3cb5f698b2ee2dc4",
-    "AEAD.encrypt": "dcd48e4cec215a20",
-    "HeaderProtection.apply": "dfbedf5f0cb7f981",
-    "HeaderProtection.remove": "86c5aacd3c9c1024",
+# Bypassed for frequent packets; each comment names the function of fast_*.py that must have the same effect.
+_BYPASSED: dict[str, str] = {
+    "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",  # _take_packets, _record
+    "QuicConnection.datagrams_to_send": "5990def33ef4e27d",  # datagrams_to_send
+    "QuicConnection.get_timer": "53338a53f5b2ccf2",  # get_timer
+    "QuicConnection._payload_received": "1acd0a264a3dc653",  # _take_others
+    "QuicConnection._write_application": "735954792c67a335",  # _streams_to_serve, _fly
+    "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",  # _ack
+    "QuicConnection._write_stream_frame": "52d99e48a22cad83",  # _cut
+    "QuicConnection._flush_builder": "3f1f91caf26a9486",  # _fly, _protect
+    "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",  # _on_ack_delivery
+    "QuicConnection._idle_timeout": "8549f45b09415b1a",  # _be_idle_from
+    "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",  # _settle
+    "QuicPacketRecovery.on_packet_sent": "1dc016017557856b",  # _seal
+    "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",  # _take_streams
+    "QuicStreamSender.get_frame": "884a0d822fbb6713",  # _cut
+    "QuicPacketBuilder._end_packet": "1f49216eadf001bc",  # _header_start, _seal
+    "RangeSet.add": "1459e75750baddaf",  # _record
+    "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",  # _take_packets
+    "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",  # _seal
+    "AEAD.decrypt": "bb10f62f2132efb0",  # _take_packets
+    "AEAD.encrypt": "dcd48e4cec215a20",  # _seal
+    "HeaderProtection.apply": "dfbedf5f0cb7f981",  # header_masks, _protect
+    "HeaderProtection.remove": "86c5aacd3c9c1024",  # header_masks, _take_packets
 }
 
-REVIEWED = _OVERRIDDEN | _RELIED_ON | _STEPPED_AROUND
+REVIEWED = _OVERRIDDEN | _RELIED_ON | _BYPASSED
 
 _CLASSES: tuple[type, ...] = (
     _crypto.AEAD,
@@ -88,8 +84,7 @@ _CLASSES: tuple[type, ...] = (
     connection.QuicConnection,
     crypto.CryptoContext,
     packet_builder.QuicPacketBuilder,
-    recovery.QuicPacketNumberWindow,
-    recovery.QuicPacketPacer,
+    rangeset.RangeSet,
     recovery.QuicPacketRecovery,
     stream.QuicStreamReceiver,
     stream.QuicStreamSender,

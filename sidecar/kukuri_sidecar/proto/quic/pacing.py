@@ -12,7 +12,6 @@ from __future__ import annotations
 from math import ceil
 
 from aioquic.quic.congestion.base import QuicCongestionControl
-from aioquic.quic.recovery import QuicPacketPacer
 
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
@@ -22,11 +21,13 @@ UNPACED = 1 << 20  # packets; only the congestion window limits them
 MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # aioquic's own limits
 
 
-class Pacer(QuicPacketPacer):
+class Pacer:
     """Token bucket of sending time. Has aioquic's interface, and also answers for a whole flight at once."""
 
     def __init__(self, control: QuicCongestionControl, *, max_datagram_size: int) -> None:
-        super().__init__(max_datagram_size=max_datagram_size)
+        self.max_datagram_size = max_datagram_size
+        self.packet_time: float | None = None  # sending time that one packet costs
+        self.bucket_time = self.bucket_max = self._filled_at = 0.0
         self._model = control if isinstance(control, BandwidthModel) else None
 
     def update_rate(self, congestion_window: int, smoothed_rtt: float) -> None:
@@ -34,7 +35,7 @@ class Pacer(QuicPacketPacer):
         if self._model is not None:
             smoothed_rtt = min(smoothed_rtt, self._model.rtt_s)
         rate = RATE_GAIN * congestion_window / max(smoothed_rtt, MIN_PACKET_S)
-        size = self._max_datagram_size
+        size = self.max_datagram_size
         self.packet_time = min(max(size / rate, MIN_PACKET_S), MAX_PACKET_S)
         burst = max(2 * size, min(congestion_window // 4, 16 * size))  # as aioquic
         self.bucket_max = max(burst / rate, BURST_S)
@@ -44,10 +45,21 @@ class Pacer(QuicPacketPacer):
         """Return how many packets may be sent at once."""
         if self.packet_time is None:  # before the first RTT sample
             return UNPACED
-        self.update_bucket(now)
+        if now > self._filled_at:
+            self.bucket_time = min(self.bucket_max, self.bucket_time + (now - self._filled_at))
+            self._filled_at = now
         return ceil(self.bucket_time / self.packet_time)
 
     def spend(self, packets: int) -> None:
         """Account for packets that were sent."""
         if self.packet_time is not None:
             self.bucket_time = max(0.0, self.bucket_time - packets * self.packet_time)
+
+    def next_send_time(self, now: float) -> float | None:
+        """Return when the next packet may be sent; None means at once."""
+        return None if self.packet_time is None or self.packets_now(now) else now + self.packet_time
+
+    def update_after_send(self, now: float) -> None:
+        """Account for one packet that aioquic sent."""
+        if self.packets_now(now):
+            self.spend(1)

@@ -78,34 +78,38 @@ _LASTING = (
 
 
 class RawKeyContext(tls.Context):
-    """aioquic's TLS state machine, restricted to raw Ed25519 keys in both directions.
+    """aioquic's TLS state machine, restricted to raw Ed25519 keys in both directions."""
 
-    Created by ``upgrade`` from the context that QuicConnection built, so that we depend on no constructor.
-    """
-
-    _expected_peer: EndpointId | None
-    found_peer: EndpointId | None
-    """The key that the peer presented, not yet proven; for error messages."""
-
-    @classmethod
-    def upgrade(cls, context: tls.Context, expected_peer: EndpointId | None) -> RawKeyContext:
-        """Turn a new ``context`` into a RawKeyContext. For a server ``expected_peer`` is None."""
-        context.__class__ = cls
-        ours = cast("RawKeyContext", context)
-        ours._expected_peer = expected_peer
-        ours.found_peer = None
-        ours._signature_algorithms = [tls.SignatureAlgorithm.ED25519]
-        ours._supported_groups = [tls.Group.X25519]
-        if ours._is_client:
+    def __init__(
+        self, settings: QuicConfiguration, replaced: tls.Context, expected_peer: EndpointId | None
+    ) -> None:
+        """Take over from the unused context that QuicConnection built. A server has no ``expected_peer``."""
+        super().__init__(
+            is_client=settings.is_client,
+            alpn_protocols=settings.alpn_protocols,
+            cipher_suites=settings.cipher_suites,
+            server_name=settings.server_name,
+            verify_mode=settings.verify_mode,
+        )
+        self.certificate = settings.certificate
+        self.certificate_private_key = settings.private_key
+        self.alpn_cb = self._require_raw_keys  # called once the peer's extensions are known
+        self.received_extensions_cb = replaced.received_extensions_cb
+        self.update_traffic_key_cb = replaced.update_traffic_key_cb
+        self.found_peer: EndpointId | None = None  # presented but not yet proven; for error messages
+        self._expected_peer = expected_peer
+        self._signature_algorithms = [tls.SignatureAlgorithm.ED25519]
+        self._supported_groups = [tls.Group.X25519]
+        if settings.is_client:
             types = bytes([1, RAW_PUBLIC_KEY])  # ClientHello: a list of types, RFC 7250 section 3
         else:
             types = bytes([RAW_PUBLIC_KEY])  # EncryptedExtensions: the chosen one
-            ours._request_client_certificate = True
-        ours.handshake_extensions += [
+            self._request_client_certificate = True
+        self.handshake_extensions = [
+            *replaced.handshake_extensions,
             (EXT_CLIENT_CERTIFICATE_TYPE, types),
             (EXT_SERVER_CERTIFICATE_TYPE, types),
         ]
-        return ours
 
     def end_handshake(self) -> None:
         """Free everything but the peer's identity and what it takes to read late session tickets."""
@@ -118,8 +122,8 @@ class RawKeyContext(tls.Context):
         certificate: object = self._peer_certificate
         return certificate.endpoint_id if done and isinstance(certificate, RawPublicKey) else None
 
-    def require_raw_keys(self) -> None:
-        """Raise an alert unless the peer's hello offers raw keys both ways; called by the ALPN callback."""
+    def _require_raw_keys(self, _alpn: str) -> None:
+        """Raise an alert unless the peer's hello offers raw keys both ways."""
         seen = dict(self.received_extensions or [])
         for extension in (EXT_CLIENT_CERTIFICATE_TYPE, EXT_SERVER_CERTIFICATE_TYPE):
             value = seen.get(extension, b"")
@@ -130,8 +134,10 @@ class RawKeyContext(tls.Context):
             if not speaks:
                 raise tls.AlertUnsupportedCertificate("peer does not use raw public keys")
 
-    # Overrides aioquic's tls.py:2244, which parses X.509.
+    # Overrides aioquic's method, which parses X.509.
     def _set_peer_certificate(self, certificate: tls.Certificate) -> None:
+        if self._is_client and self._certificate_request is None:  # the server would not learn our id
+            raise tls.AlertUnexpectedMessage("server did not ask for our raw public key")
         if len(certificate.certificates) != 1:
             raise tls.AlertBadCertificate("exactly one raw public key expected")
         peer = RawPublicKey.from_spki(certificate.certificates[0][0])
@@ -140,13 +146,7 @@ class RawKeyContext(tls.Context):
             raise tls.AlertBadCertificate("peer has another EndpointId than the one dialled")
         self._peer_certificate = cast("Any", peer)  # Any: replaces an x509.Certificate
 
-    # Overrides aioquic's tls.py:1791: a server that does not request our key would not learn our id.
-    def _client_handle_certificate(self, input_buf: Buffer) -> None:
-        if self._certificate_request is None:
-            raise tls.AlertUnexpectedMessage("server did not ask for our raw public key")
-        super()._client_handle_certificate(input_buf)
-
-    # Overrides aioquic's tls.py:2166, which continues without client authentication if the list is empty.
+    # Overrides aioquic's method, which continues without client authentication if the list is empty.
     def _server_handle_certificate(self, input_buf: Buffer) -> None:
         super()._server_handle_certificate(input_buf)
         if self._peer_certificate is None:
@@ -158,8 +158,7 @@ def configuration(
 ) -> QuicConfiguration:
     """Return aioquic's configuration for this endpoint: version 1 only, no SNI, no tickets, no 0-RTT.
 
-    Version 2 must stay disabled: on an upgrade aioquic rebuilds ``handshake_extensions`` and would drop ours
-    (connection.py:1380).
+    Version 2 must stay disabled: on an upgrade aioquic rebuilds ``handshake_extensions`` and would drop ours.
     """
     return QuicConfiguration(
         is_client=is_client,
@@ -168,12 +167,13 @@ def configuration(
         private_key=Ed25519PrivateKey.from_private_bytes(secret.seed),
         verify_mode=VERIFY_NONE,
         server_name=None,
+        migrate_to_preferred_address=False,  # paths.py chooses the address
         supported_versions=[QuicProtocolVersion.VERSION_1],
         # AES-128 first: its hash and key schedule are cheaper; encrypting packets costs the same.
         cipher_suites=[
-            tls.CipherSuite.AES_128_GCM_SHA256,
-            tls.CipherSuite.AES_256_GCM_SHA384,
-            tls.CipherSuite.CHACHA20_POLY1305_SHA256,
+            tls.CipherSuite.TLS_AES_128_GCM_SHA256,
+            tls.CipherSuite.TLS_AES_256_GCM_SHA384,
+            tls.CipherSuite.TLS_CHACHA20_POLY1305_SHA256,
         ],
         congestion_control_algorithm=limits.congestion_control,
         idle_timeout=limits.idle_s,
