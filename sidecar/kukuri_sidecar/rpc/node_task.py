@@ -123,7 +123,6 @@ class NodeTask:
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
-        gc.collect()  # garbage that is frozen would never be freed
         gc.freeze()  # modules live as long as the process: later collections skip them
         self._loop.call_soon_threadsafe(report)
 
