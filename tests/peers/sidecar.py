@@ -123,6 +123,7 @@ class Sidecar:
     events: list[Json] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
     last_seq: int = 0
+    is_ours: bool = True  # what another version sends does not count for ``produced``
     _untaken: list[Json] = field(default_factory=list)
     _answers: dict[int | None, Json] = field(default_factory=dict)
     _changed: anyio.Event = field(default_factory=anyio.Event)
@@ -262,7 +263,8 @@ class Sidecar:
             *lines, buffer = (buffer + chunk).split(b"\n")
             for line in lines:
                 message = json.loads(line)
-                produced.note(message)
+                if self.is_ours:
+                    produced.note(message)
                 for part in message if isinstance(message, list) else [message]:
                     self._take(part)
             self._wake()
