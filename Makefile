@@ -11,6 +11,11 @@ SOURCES := $(shell find sidecar -name '*.py') build/kukuri-sidecar.spec build/sb
 CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kukuri-sidecar/cargo-target
 APP := $(CARGO_TARGET_DIR)/release/kanoko
 APP_SOURCES := $(shell git ls-files host-example/Cargo.lock 'host-example/tauri*' ':!*.md' ':!host-example/tauri/pictures')
+# More workers than cores, because the tests wait for more than half of their time.
+WORKERS ?= 6
+# A file stays with one worker, so what its fixtures build is built once. A test that hangs prints its stack and ends the run.
+BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0 -o faulthandler_timeout=590
+NOT_QUICK := adversary app bench compat e2e interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
 export PYTHONPATH := sidecar
 export PYTHONDONTWRITEBYTECODE := # where it is set, as in many containers, each of a thousand starts would compile all
 
@@ -68,14 +73,27 @@ host-example/tauri/node_modules/.package-lock.json: host-example/tauri/package-l
 	cd host-example/tauri && npm ci --no-audit --no-fund --loglevel=error
 	@touch $@
 
-test: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready ##* all tests that need no Rust
+test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
+test: ##* the tests that need no Rust, without the longest simulations
+test-all: CHOSEN = not interop and not slow
+test-all: released ## [WORKERS=6] [ARGS=tests/sim]: make test, the longest simulations, and meetings with the released sidecar
+test test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready
 	@build/need.sh node
-	$(PY) -m pytest -m "not interop and not slow" $(ARGS)
+ifdef ARGS
+	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
+else
+	@rm -rf .cache/produced
+	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and not alone" -n $(WORKERS) $(BY_FILE)
+	$(PY) -m pytest -q --produced=.cache/produced -m "$(CHOSEN) and alone"
+endif
 	node --test packages/node/test/ host-example/node/test/
 
 quick: setup ##* most tests in a few minutes: those that need no frozen program, network or long simulation
-	$(PY) -m pytest -q -n auto --dist worksteal -m "not interop and not slow and not e2e" \
-		$(addprefix --ignore=tests/,adversary app bench e2e interop packages sim terminal) $(ARGS)
+	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \
+		$(addprefix --ignore=tests/,$(NOT_QUICK)) $(ARGS)
+
+released: setup ## unpack and set up the released commit in .cache/released, for comparisons
+	@PYTHONPATH=tests $(PY) -m peers.released
 
 check: setup ##* format, lint, types, import rules, schema drift, dead links
 	$(VENV)/bin/ruff format --check .

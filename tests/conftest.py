@@ -26,17 +26,23 @@ settings.load_profile("sidecar")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, default=None, help="seed of every test; a failure prints its own")
+    parser.addoption("--produced", type=Path, help="folder in which workers leave data for test_produced")
 
 
 @pytest.hookimpl(tryfirst=True)  # before any is deselected
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Run ``test_produced`` last, and note whether this run includes all tests that it needs."""
+    """Run ``test_produced`` last, and note whether this process runs all tests that it needs."""
     items.sort(key=lambda item: item.path.name == "test_produced.py")
     wanted = {
         path for folder in ("e2e", "rpc") for path in (Path(__file__).parent / folder).glob("test_*.py")
     }
-    is_cut = config.option.keyword or getattr(config.option, "lf", False)
+    is_cut = config.option.keyword or getattr(config.option, "lf", False) or hasattr(config, "workerinput")
     produced.is_whole_run = not is_cut and wanted <= {item.path for item in items}
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if folder := session.config.option.produced:
+        produced.save(folder)
 
 
 @pytest.hookimpl(trylast=True)

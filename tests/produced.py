@@ -1,6 +1,9 @@
 """Records the event types and error kinds that sidecars sent during a run; ``test_produced`` checks them."""
 
+import json
+import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 is_whole_run = False  # set during collection
@@ -26,6 +29,20 @@ def note(message: Any) -> None:  # any JSON value
         KINDS.update(_strings(message["error"]["data"]["details"]))
     elif "result" in message:  # otherwise a log line: some hosts have both on one pipe
         KINDS.update(_strings(message["result"]))
+
+
+def save(folder: Path) -> None:
+    """Leave what this process has seen for a later one."""
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / f"{os.getpid()}.json").write_text(json.dumps([sorted(EVENTS), sorted(KINDS)]))
+
+
+def load(folder: Path) -> None:
+    """Add what earlier processes have seen."""
+    for file in folder.iterdir():
+        events, kinds = json.loads(file.read_text())
+        EVENTS.update(events)
+        KINDS.update(kinds)
 
 
 def _strings(value: Any) -> Iterator[str]:

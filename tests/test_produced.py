@@ -10,8 +10,11 @@ from lab.net import CAN_RUN
 IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network
 
 
-def test_everything_that_is_declared_was_produced() -> None:
-    if not produced.is_whole_run:
+@pytest.mark.alone
+def test_everything_that_is_declared_was_produced(pytestconfig: pytest.Config) -> None:
+    if folder := pytestconfig.option.produced:
+        produced.load(folder)
+    elif not produced.is_whole_run:
         pytest.skip("only a run of the whole suite can tell")
     declared = {str(event.__struct_config__.tag) for event in EVENTS}
     kinds = {error.kind for error in schema.error_kinds()}

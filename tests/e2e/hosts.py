@@ -10,7 +10,7 @@ from typing import Any
 import anyio
 
 from kukuri_sidecar.rpc import schema
-from peers.sidecar import DEADLINE_S, PATIENCE, Json, RpcError, Sidecar, sidecar
+from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, sidecar
 
 POLL_S = 0.02  # reads have no side effects ; used only where no event tells
 DOCUMENTED = {error.kind: (error.code, error.retryable) for error in schema.error_kinds()}
@@ -99,6 +99,6 @@ async def meet(topic_id: str, dialer: Sidecar, listener: Sidecar, **options: Any
     await are_neighbors(topic_id, dialer, listener)
 
 
-async def are_neighbors(topic_id: str, *pair: Sidecar, timeout_s: float = 3.0 * PATIENCE) -> None:
+async def are_neighbors(topic_id: str, *pair: Sidecar, timeout_s: float = DEADLINE_S) -> None:
     for one, other in (pair, pair[::-1]):
         await one.wait("topic.neighbor_up", timeout_s, topic_id=topic_id, endpoint_id=other.endpoint_id)

@@ -98,7 +98,6 @@ async def test_a_join_overtakes_messages_on_a_thin_line() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(120)
 async def test_the_line_becomes_thin_and_wide_again() -> None:
     """Prints T10's figures: `make thin`."""
     topic, bulk = new_topic(), new_topic()

@@ -13,7 +13,7 @@ import pytest
 from e2e.hosts import are_neighbors, close_stdin, meet, new_topic, nodes, refused, topic_info, until
 from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, Json, RpcError, Sidecar, command, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 SWITCHES = ("enable_dns", "enable_dht", "enable_local", "enable_pkarr")  # as far as they are built
 NOBODY = {  # what is switched on must not leave this machine
@@ -73,7 +73,7 @@ async def test_while_the_dht_is_off_no_packet_is_sent_there() -> None:
         bootstrap.setblocking(False)
         hosts = [f"127.0.0.1:{bootstrap.getsockname()[1]}"]
         async with node(config={"dht": {"bootstrap_nodes": hosts}}) as host:
-            with anyio.fail_after(10):
+            with anyio.fail_after(DEADLINE_S):
                 await anyio.wait_readable(bootstrap)
             await host.call("config.set", patch={"enable_dht": False})
             while True:
@@ -86,7 +86,7 @@ async def test_while_the_dht_is_off_no_packet_is_sent_there() -> None:
             with pytest.raises(BlockingIOError):
                 bootstrap.recv(2048)
             await host.call("config.set", patch={"enable_dht": True})
-            with anyio.fail_after(10):
+            with anyio.fail_after(DEADLINE_S):
                 await anyio.wait_readable(bootstrap)
 
 
@@ -218,6 +218,6 @@ async def test_the_log_follows() -> None:
         await host.call("config.set", patch={"log": {"level": "debug", "format": "text"}})
         await host.join(new_topic())
         await host.call("shutdown")
-        with anyio.fail_after(10):
+        with anyio.fail_after(DEADLINE_S):
             await host.process.wait()
     assert any(line.startswith("info rpc.server: ") for line in host.log), host.log

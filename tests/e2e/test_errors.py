@@ -16,9 +16,9 @@ from kukuri_sidecar.rpc import schema
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
-from peers.sidecar import LOOPBACK, PATIENCE, ROOT, Json, Sidecar, node, sidecar
+from peers.sidecar import DEADLINE_S, LOOPBACK, PATIENCE, ROOT, Json, Sidecar, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 STRANGER = "ab" * 32  # an endpoint id of nobody
 NEEDS_THE_NODE = ["node.info", "node.ticket", "peer.list", "topic.list", "log.get"]
@@ -412,7 +412,7 @@ async def test_a_speaker_of_another_protocol(ours: Sidecar) -> None:
         other.setblocking(False)
         peer = f"{STRANGER}@127.0.0.1:{other.getsockname()[1]}"
         dial = await ours.send("peer.connect", peer=peer)
-        with anyio.fail_after(5):
+        with anyio.fail_after(DEADLINE_S):
             await anyio.wait_readable(other)
         data, sender = other.recvfrom(2048)
         end = 6 + data[5]
@@ -544,6 +544,7 @@ async def test_as_many_requests_as_allowed(ours: Sidecar) -> None:
 
 
 @provokes("rate_limited")
+@pytest.mark.alone
 async def test_more_messages_per_second_than_allowed() -> None:
     """Twice the rate at once, then one when its time has come, not earlier."""
     async with node(config={"limits": {"publish_per_s": 2}}) as host:

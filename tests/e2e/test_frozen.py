@@ -16,7 +16,7 @@ from peers.sidecar import LOOPBACK, ROOT, command
 from peers.talk import talk
 from rpc.process import Host
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.e2e
 
 SCHEMA = ROOT / "rpc-schema"
 # Tools of this repository, and what left_out.py names.
@@ -184,7 +184,6 @@ def test_two_of_them_understand_each_other(binary: Path) -> None:
         assert (message["payload_b64"], message["verified"]) == ("aGVsbG8=", True)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("other", ["itself", "the sources"])
 def test_thousand_messages_each_way(binary: Path, other: str) -> None:
     sources = [sys.executable, "-m", "kukuri_sidecar"]

@@ -21,7 +21,7 @@ from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ids import EndpointId
 from peers.sidecar import Sidecar, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 
 # --- opinions -------------------------------------------------------------------------------------------

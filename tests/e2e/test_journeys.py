@@ -93,7 +93,6 @@ async def test_j5_a_restart_finds_its_peers_without_a_dht(net: Lab, tmp_path: Pa
             assert found(tmp_path, "peers.json?*"), "moved aside, not overwritten"
 
 
-@pytest.mark.timeout(180)
 async def test_j6_offline_and_online_again(net: Lab) -> None:
     """The wire is cut, nobody is told: both notice, say so, and meet again by themselves."""
     topic = new_topic()
@@ -112,7 +111,6 @@ async def test_j6_offline_and_online_again(net: Lab) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("how", ["cut", "suspended"])
 async def test_j6_again_and_again(net: Lab, how: str) -> None:
     """Nothing piles up over twenty outages, or over twenty times that a laptop is closed for a while."""
@@ -215,7 +213,6 @@ BLOCKS: dict[str, Json] = {  # how -> what `Lab.udp` is told
 }
 
 
-@pytest.mark.timeout(120)
 async def test_j8_a_firewall_blocks_udp(net: Lab) -> None:
     """It is noticed and said in every case; peers are found by HTTP, reached by relay, and directly later."""
     topic = new_topic()

@@ -15,7 +15,7 @@ import pytest
 from e2e.hosts import black_hole, close_stdin, ended, nodes, peer_info, refused, topic_info, until
 from peers.sidecar import LOOPBACK, PATIENCE, Json, RpcError, Sidecar, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 TOPIC = "5a" * 32
 OTHER_TOPIC = "5b" * 32
@@ -50,6 +50,7 @@ async def end(host: Sidecar, reason: str) -> int:
 @pytest.mark.parametrize(
     "frozen", [False, pytest.param(True, marks=pytest.mark.e2e)], ids=["source", "frozen"]
 )
+@pytest.mark.alone
 async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) -> None:
     """J1: quick, private, honest about being alone, and quiet."""
     profile = tmp_path / "not" / "there yet"
@@ -116,6 +117,7 @@ async def test_attempts_of_a_lonely_topic_become_rare() -> None:
         assert 3_990 <= third - second <= 8_500
 
 
+@pytest.mark.alone
 async def test_a_bootstrap_peer_that_is_away_is_named() -> None:
     """joining while it is dialled, isolated afterwards, and the peer stays in missing_bootstrap."""
     away = "ab" * 32
@@ -164,6 +166,7 @@ async def test_a_profile_is_free_the_moment_its_owner_is_killed(tmp_path: Path) 
         assert await close_stdin(second) == 0
 
 
+@pytest.mark.alone
 async def test_remembered_topics_and_known_peers_come_back_by_themselves(tmp_path: Path) -> None:
     """J5: after a restart the learned peer is a neighbour again within 2 s, without any call."""
     profile = str(tmp_path)
@@ -260,6 +263,7 @@ async def test_a_key_of_the_host_is_written_nowhere(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("reason", REASONS)
+@pytest.mark.alone
 async def test_every_end_says_goodbye(reason: str) -> None:
     """Exit code 0 within 1.5 s; the neighbour learns that we left, not that we were lost."""
     async with nodes(2) as (host, other):
@@ -277,12 +281,14 @@ async def test_every_end_says_goodbye(reason: str) -> None:
 
 
 @pytest.mark.parametrize("reason", REASONS)
+@pytest.mark.alone
 async def test_an_end_before_initialize_is_clean(reason: str) -> None:
     async with sidecar() as host:
         await host.call("ping")
         assert await end(host, reason) == 0
 
 
+@pytest.mark.alone
 async def test_sigterm_at_any_moment_of_the_start(tmp_path: Path) -> None:
     """J15: gone in time whatever it was doing, and the profile stays sound: no half-written identity."""
     profile = str(tmp_path)

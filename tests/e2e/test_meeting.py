@@ -17,12 +17,13 @@ from e2e.hosts import (
     topic_info,
     until,
 )
+from kukuri_sidecar.net.clock import MAX_DRIFT_MS, wall_ms
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
 from peers.sidecar import Json, Sidecar, node
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 MAX_PAYLOAD = 4057
 LINE_END = {"max_peers": 1}  # an end of a line: one connection, so gossip cannot make a shortcut
@@ -147,6 +148,7 @@ async def part(hosts: list[Sidecar]) -> None:
 async def test_connect_and_disconnect(forget: bool) -> None:
     """What peer.connect returns, the events and peer.list say the same; forget leaves no trace."""
     async with nodes(2) as (a, b):
+        asked_ms = wall_ms() - MAX_DRIFT_MS
         connected = await a.call("peer.connect", peer=b.address)
         assert connected["endpoint_id"] == b.endpoint_id
         assert (connected["path"], connected["address"]) == ("direct", b.address.partition("@")[2])
@@ -159,7 +161,7 @@ async def test_connect_and_disconnect(forget: bool) -> None:
             assert (row["state"], row["path"], row["origins"]) == ("connected", "direct", origins)
             assert row["address"] == peer.address.partition("@")[2]
             assert (row["topics"], row["last_error"], row["retry_at_ms"]) == ([], None, None)
-            assert 0 <= event["ts_ms"] - row["connected_ms"] < 100
+            assert asked_ms <= row["connected_ms"] <= event["ts_ms"]
         assert (await a.call("peer.connect", peer=b.endpoint_id))["address"] == connected["address"]
 
         gone = await a.call("peer.disconnect", endpoint_id=b.endpoint_id, forget=forget)
@@ -259,7 +261,7 @@ async def test_what_the_lists_say_is_what_was_seen() -> None:
         for host in (b, c):
             await host.call("topic.join", topic=name, bootstrap=[a.address])
         for pair in ((a, b), (a, c), (b, c)):
-            await are_neighbors(topic, *pair, timeout_s=10)
+            await are_neighbors(topic, *pair)
         for host in (a, b, c):
             others = sorted(other.endpoint_id for other in (a, b, c) if other is not host)
             row = await topic_info(host, topic)

@@ -5,7 +5,7 @@ import pytest
 from peers.orphans import kill_again_and_again
 from peers.sidecar import command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.e2e
 
 
 def test_a_hundred_deaths_leave_nothing() -> None:

@@ -15,7 +15,7 @@ import pytest
 
 from peers.sidecar import ROOT, command
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.e2e
 
 GONE_S = 10  # 1.5 s by contract, on a quiet machine
 

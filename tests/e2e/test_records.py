@@ -29,7 +29,7 @@ async def test_an_id_is_enough_with_one_source_alone(place: RecordServer, source
         node(config=place.config(pkarr=True)) as they,
         node(config=place.config(**{source: True})) as we,
     ):
-        await they.wait("discovery.published", sink="pkarr", ok=True, timeout_s=20)
+        await they.wait("discovery.published", sink="pkarr", ok=True)
         peer = await we.call("peer.connect", peer=they.endpoint_id)
         assert peer["address"] == they.info["bound"][0]
         (row,) = (await we.call("peer.list", endpoint_id=they.endpoint_id))["peers"]
@@ -41,7 +41,7 @@ async def test_both_say_who_told_what(place: RecordServer) -> None:
         node(config=place.config(pkarr=True)) as they,
         node(config=place.config(pkarr=True, dns=True)) as we,
     ):
-        await they.wait("discovery.published", sink="pkarr", ok=True, timeout_s=20)
+        await they.wait("discovery.published", sink="pkarr", ok=True)
         found = await we.call("discovery.resolve", endpoint_id=they.endpoint_id, until="all")
         (address,) = found["addresses"]
         assert (address["address"], sorted(address["sources"])) == (they.info["bound"][0], ["dns", "pkarr"])

@@ -12,7 +12,7 @@ from e2e.hosts import meet, refused
 from kukuri_sidecar.wire.keys import SecretKey
 from peers.sidecar import LOOPBACK, RpcError, Sidecar, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 
 class Secrets:

@@ -15,7 +15,7 @@ import pytest
 from e2e.hosts import are_neighbors, meet, new_topic, nodes, refused, topic_info, until
 from peers.sidecar import Json, RpcError, Sidecar, node, sidecar
 
-pytestmark = [pytest.mark.anyio, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.anyio
 
 MAX_PAYLOAD = 4057
 LINE_END = {"max_peers": 1}  # an end of a line: one connection, so gossip cannot make a shortcut
@@ -99,7 +99,7 @@ async def test_a_swarm_with_its_own_message_size(size: int) -> None:
         for count, payload in enumerate(sent, 1):
             await a.publish(topic, payload)
             for host in (b, c):
-                assert await host.wait_messages(topic, count, 10) == sent[:count]
+                assert await host.wait_messages(topic, count) == sent[:count]
 
 
 async def test_confirm_and_scope() -> None:
@@ -150,7 +150,7 @@ async def test_a_message_that_is_only_announced_is_acknowledged_once_it_is_fetch
                     tasks.start_soon(host.publish_batch, topic, same)
         for number in range(3):
             published = await a.publish(topic, b"news %d" % number, confirm=True)
-            event = await a.wait("topic.published", 5, message_id=published["message_id"])
+            event = await a.wait("topic.published", message_id=published["message_id"])
             assert (event["state"], event["acked_by"]) == ("acked", 1)
             await b.wait("topic.message", message_id=published["message_id"])
 

@@ -22,7 +22,6 @@ pytestmark = [
     pytest.mark.interop,
     pytest.mark.net,
     pytest.mark.anyio,
-    pytest.mark.timeout(90),
     needs_lab,
 ]
 

@@ -10,7 +10,7 @@ import pytest
 from peers.peer import RustPeer, rust_peer
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 NODES = 8
 BEATS = 12

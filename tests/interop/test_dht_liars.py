@@ -23,7 +23,6 @@ from peers.sidecar import node
 pytestmark = [
     pytest.mark.interop,
     pytest.mark.anyio,
-    pytest.mark.timeout(120),
     pytest.mark.skipif(sys.platform != "linux", reason="127/8 and epoll"),
 ]
 LOOKUPS = 8

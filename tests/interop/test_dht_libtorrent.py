@@ -35,7 +35,7 @@ from peers.dht_node import (
 )
 from peers.libtorrent_net import QUIET, LibtorrentNode, libtorrent_net, wait_for
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
 HOSTS = [f"127.{30 + i}.1.1" for i in range(12)]
 
@@ -272,6 +272,7 @@ async def test_c13_ipv6() -> None:
             assert found.value == text(b"vi")
 
 
+@pytest.mark.alone
 async def test_c14_half_of_the_network_dies() -> None:
     with libtorrent_net([f"127.{80 + i}.1.1" for i in range(12)]) as net:
         async with our_node("127.99.1.1", [node.addr for node in net[:3]], **BUSY) as ours:
@@ -288,7 +289,6 @@ async def test_c14_half_of_the_network_dies() -> None:
                 assert report.took_s < 1.5
 
 
-@pytest.mark.timeout(150)
 async def test_c16_with_its_own_settings_libtorrent_does_not_ban_us() -> None:
     """libtorrent ignores an address for five minutes after 50 datagrams in 10 s.
 

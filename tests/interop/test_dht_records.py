@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 from peers.peer import PeerError, RustPeer, rust_peer
 from peers.sidecar import RpcError, Sidecar, node
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 DHT_NODES = 4  # a lookup of iroh needs more than one response
 PATIENCE_S = 1.0  # between two attempts: DHT nodes ignore a host for minutes if it queries too often
@@ -70,7 +70,7 @@ async def any_nodes(request: pytest.FixtureRequest) -> AsyncIterator[list[str]]:
 
 async def published(host: Sidecar) -> None:
     """Wait until the sidecar has published its record to the DHT on its own schedule."""
-    await host.wait("discovery.published", sink="dht", ok=True, timeout_s=20)
+    await host.wait("discovery.published", sink="dht", ok=True)
 
 
 async def probed(rust: RustPeer, peer: str, within_s: float = 20.0) -> dict[str, Any]:
@@ -156,7 +156,7 @@ async def test_a_sidecar_that_moved_is_found_again(nodes: list[str]) -> None:
         async with node(config=dht(nodes), secret_key_hex=seed) as before:
             await published(before)
             await connected(seeker, before.endpoint_id)
-        await seeker.wait("peer.state", endpoint_id=before.endpoint_id, state="disconnected", timeout_s=20)
+        await seeker.wait("peer.state", endpoint_id=before.endpoint_id, state="disconnected")
         async with node(config=dht(nodes), secret_key_hex=seed) as after:
             await published(after)
             peer = await connected(seeker, after.endpoint_id)

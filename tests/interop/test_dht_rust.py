@@ -30,7 +30,7 @@ from peers.dht_peer import RustNet, rust_net
 from peers.dht_server import dht_server
 from peers.peer import PeerError
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 NODES = 12
 COPIES = NODES - 1  # of an item: all nodes but one, because the last may be slow

@@ -71,7 +71,7 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/peers/gossip_0_wheel.py"
 WHEEL = ROOT / ".cache/iroh-wheels/0.35.0"
 CARRIERS = 3
-WITHIN_S = 5.0
+WITHIN_S = 30.0  # only failures wait so long
 QUIET_S = 0.3  # silence for this long means no further messages: the oracle's own timers are 80 ms
 MAX_CONTENT = 4025  # version 0 has the topic inside the frame; 4057 in version 1
 UNKNOWN = bytes(range(32))
@@ -158,7 +158,7 @@ class Oracle:
         assert self._process.stdin
         self._process.stdin.write(json.dumps({"id": self._last_id, "do": action, **fields}) + "\n")
         self._process.stdin.flush()
-        answer = self.wait(10, id=self._last_id)
+        answer = self.wait(id=self._last_id)
         assert answer["event"] == "ok", answer
 
     def heard(self, topic: TopicId, type_: str, **fields: object) -> Event:
@@ -376,7 +376,8 @@ def test_a_false_id_is_ignored(oracle: Oracle, carriers: list[Carrier], topic: T
     b.meet(topic)
     a.send(topic, Gossip(message_id(b"other"), b"false", 0), gossip(b"true"))
     assert oracle.heard(topic, "received")["content"] == b"true".hex()
-    assert b.frames(topic) == [gossip(b"true", 1)]
+    assert b.expect(topic, Gossip) == gossip(b"true", 1)
+    assert b.frames(topic) == []
 
 
 def test_a_second_copy_is_answered_with_prune(
@@ -621,6 +622,7 @@ def test_three_cores_and_the_oracle_hear_each_other_exactly_once(
     assert not any(core.downs for core in cores)
 
 
+@pytest.mark.alone
 def test_what_the_oracle_only_announces_our_core_asks_for(oracle: Oracle, cores: list[CoreNode]) -> None:
     a = cores[0]
     join(a)
@@ -632,6 +634,7 @@ def test_what_the_oracle_only_announces_our_core_asks_for(oracle: Oracle, cores:
     assert (a.got["IHave"], a.sent["Graft"], a.got["Gossip"]) == (1, 1, 1)
 
 
+@pytest.mark.alone
 def test_what_our_core_only_announces_the_oracle_asks_for(oracle: Oracle, cores: list[CoreNode]) -> None:
     a, b, _ = cores
     for core in (a, b):
@@ -671,5 +674,6 @@ def test_the_oracle_goes(oracle: Oracle, cores: list[CoreNode]) -> None:
     a = cores[0]
     join(a)
     oracle.do("shut_down")
-    pump(cores, lambda: bool(a.downs))
+    oracle.wait(event="closed", carrier=a.carrier.number)  # no pump: a due shuffle would dial the dead oracle
+    a.handle(PeerDisconnected(oracle.id))
     assert a.downs == [(oracle.id, DownReason.CONNECTION_LOST)]

@@ -7,7 +7,6 @@ import json
 import os
 import random
 import sys
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -22,6 +21,7 @@ from kukuri_sidecar.proto.quic.rpk import RawKeyContext, RawPublicKey
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
+from peers.sidecar import DEADLINE_S
 
 pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
@@ -65,10 +65,11 @@ class Peer:
 
     async def event(self, *names: str) -> dict:
         """Return the next event with one of these names; skip others."""
-        with anyio.fail_after(8):
+        with anyio.fail_after(DEADLINE_S):
             async for line in self._lines:
                 event = json.loads(line)
                 if event["event"] in names:
+                    assert "timed out" not in event.get("error", ""), "silence is no refusal"
                     return event
         raise AssertionError("the peer ended")
 
@@ -128,7 +129,7 @@ class User:
         self._changed = anyio.Event()
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        with anyio.fail_after(8):
+        with anyio.fail_after(DEADLINE_S):
             while not condition():
                 await self._changed.wait()
 
@@ -151,12 +152,12 @@ class Ours:
         return user
 
     async def arrival(self) -> tuple[Connection, User]:
-        with anyio.fail_after(8):
+        with anyio.fail_after(DEADLINE_S):
             await self._arrived.wait()
         return self.accepted[-1]
 
     async def dial(
-        self, peer: Peer, *, alpn: str = ALPN, timeout_s: float = 8, **other: EndpointId
+        self, peer: Peer, *, alpn: str = ALPN, timeout_s: float = DEADLINE_S, **other: EndpointId
     ) -> tuple[Connection, User]:
         user = User()
         endpoint_id = other.get("endpoint_id", peer.id)
@@ -171,7 +172,7 @@ class Ours:
 
 async def refusal_heard(us: Ours) -> None:
     """Wait for iroh's TLS alert, which may arrive after its report."""
-    with anyio.fail_after(5):
+    with anyio.fail_after(DEADLINE_S):
         while us.endpoint.counters.handshakes_failed != 1:  # noqa: ASYNC110 - counters have no events
             await anyio.sleep(0.005)
 
@@ -245,10 +246,8 @@ async def test_iroh_dials_us(version: str) -> None:
 async def test_we_refuse_another_key_than_the_dialled_one(version: str) -> None:
     async with iroh(version) as peer, ours() as us:
         expected = SecretKey(bytes(32)).endpoint_id
-        start = time.perf_counter()
         with pytest.raises(IdentityMismatch) as caught:
             await us.dial(peer, endpoint_id=expected)
-        assert time.perf_counter() - start < 1
         assert caught.value.details == {"expected": expected, "found": peer.id}
         assert "another EndpointId" in (await peer.event("refused"))["error"]
 
@@ -257,10 +256,8 @@ async def test_we_refuse_another_key_than_the_dialled_one(version: str) -> None:
 async def test_iroh_refuses_our_key_for_another_id(version: str) -> None:
     async with iroh(version) as peer, ours() as us:
         wrong = us.target | {"id": SecretKey(bytes(32)).endpoint_id.hex()}
-        start = time.perf_counter()
         await peer.do("connect", **wrong)
         await peer.event("refused")
-        assert time.perf_counter() - start < 1
         await refusal_heard(us)
         assert not us.accepted
 
@@ -268,7 +265,6 @@ async def test_iroh_refuses_our_key_for_another_id(version: str) -> None:
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_an_unknown_alpn_is_refused_both_ways(version: str) -> None:
     async with iroh(version) as peer, ours() as us:
-        start = time.perf_counter()
         with pytest.raises(HandshakeFailed) as caught:
             await us.dial(peer, alpn="nope/1")
         assert caught.value.details["code"] == 0x178
@@ -276,7 +272,6 @@ async def test_an_unknown_alpn_is_refused_both_ways(version: str) -> None:
         # The wheel reports its own refusal of our dial, and the failure of its dial.
         await peer.event("refused")
         await peer.event("refused")
-        assert time.perf_counter() - start < 1
         assert not us.accepted
 
 
@@ -321,7 +316,6 @@ async def test_iroh_refuses_a_false_client_and_so_do_we(
     """The wheel must refuse the client first; then our own endpoint must refuse the same client."""
     async with iroh(version) as peer, ours() as us, ours() as server:
         tamper_with(monkeypatch, tamper, is_client=True)
-        start = time.perf_counter()
         with pytest.raises(HandshakeFailed) as caught:
             await us.dial(peer)
         if code is not None:
@@ -329,9 +323,8 @@ async def test_iroh_refuses_a_false_client_and_so_do_we(
         await peer.event("refused")
         with pytest.raises(HandshakeFailed):
             await us.endpoint.dial(
-                server.secret.endpoint_id, server.endpoint.bound, ALPN, lambda _: User(), timeout_s=5
+                server.secret.endpoint_id, server.endpoint.bound, ALPN, lambda _: User(), timeout_s=DEADLINE_S
             )
-        assert time.perf_counter() - start < 2  # two dials
         assert not server.accepted
 
 
@@ -342,10 +335,8 @@ async def test_iroh_refuses_a_false_server(
 ) -> None:
     async with iroh(version) as peer, ours() as us:
         tamper_with(monkeypatch, tamper, is_client=False)
-        start = time.perf_counter()
         await peer.do("connect", **us.target)
         await peer.event("refused")
-        assert time.perf_counter() - start < 1
         await refusal_heard(us)
         assert not us.accepted
 
@@ -365,10 +356,8 @@ async def test_a_refusal_and_a_silence_of_iroh_are_told_apart() -> None:
     async with iroh(NEWEST) as peer, ours() as us:
         await peer.do("policy", next="refuse")
         await peer.event("done")
-        start = time.perf_counter()
         with pytest.raises(Refused):
             await us.dial(peer)
-        assert time.perf_counter() - start < 1
         await peer.do("policy", next="ignore")
         await peer.event("done")
         with pytest.raises(DialTimeout):

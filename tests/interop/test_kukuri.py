@@ -11,7 +11,7 @@ from anyio.streams.text import TextReceiveStream
 from peers.peer import rust_peer
 from peers.sidecar import ROOT, command
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 NAME = "kukuri:topic:demo"
 # kukuri pins this line in the wire snapshots of its core, field by field in this order.

@@ -13,7 +13,7 @@ from history import Acked, Delivered, Down, History, Up
 from peers.swarm import Member, complaints, form, history_of, swarm, talking, until_complete
 
 # A run takes 65 s; the rest is for machines on which twenty processes start slowly.
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 MAX_CONTENT = 4057  # at the default limit of 4096 bytes per frame
 # A death is noticed after 15 s, between Rust nodes after 30 s; a silent Rust node is reconnected after 15 s.

@@ -12,7 +12,7 @@ from history import History
 from peers.halves import two_halves
 from peers.swarm import form, history_of, swarm, talking
 
-pytestmark = [pytest.mark.interop, pytest.mark.net, pytest.mark.anyio, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.interop, pytest.mark.net, pytest.mark.anyio]
 
 CUT_S = 40.0  # by then every connection across has ended: between Rust nodes that takes 30 s
 MERGED_S = 60.0  # probes are sent every 20 s, and one may reach a peer that already has the message

@@ -12,7 +12,7 @@ from peers.dht_js import FOLDER, install
 from peers.record_server import record_server
 from peers.sidecar import node
 
-pytestmark = [pytest.mark.peers, pytest.mark.anyio, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.peers, pytest.mark.anyio]
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def anyio_backend() -> str:
 async def test_a_client_of_pkarr_and_a_sidecar_share_a_relay() -> None:
     await to_thread.run_sync(install)
     async with record_server() as place, node(config=place.config(pkarr=True, dns=True)) as ours:
-        await ours.wait("discovery.published", sink="pkarr", ok=True, timeout_s=20)
+        await ours.wait("discovery.published", sink="pkarr", ok=True)
         script = ["node", "relay.mjs", place.url, ours.endpoint_id]
         result = json.loads((await anyio.run_process(script, cwd=FOLDER, stderr=None)).stdout)
         assert result["put"] == 204

@@ -17,7 +17,7 @@ from peers.record_server import RecordServer, record_server
 from peers.record_servers import real_servers
 from peers.sidecar import RpcError, Sidecar, node
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(90)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 PATIENCE_S = 20.0
 

@@ -9,7 +9,7 @@ import pytest
 from peers.peer import RustPeer, payloads, rust_peer
 from peers.sidecar import Sidecar, node
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 TOPIC = "5a" * 32
 COUNT = 1_000

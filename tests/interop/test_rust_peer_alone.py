@@ -94,7 +94,6 @@ async def test_a_topic_that_is_left_becomes_neighbor_down() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(60)
 async def test_a_killed_peer_is_noticed_by_the_idle_timeout() -> None:
     async with rust_peer() as a, rust_peer() as b:
         await meet(a, b)

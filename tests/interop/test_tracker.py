@@ -27,7 +27,7 @@ from peers.peer import PeerError, RustPeer
 from peers.sidecar import Sidecar, node
 from peers.tracker_peer import tracker_dht, tracker_node
 
-pytestmark = [pytest.mark.interop, pytest.mark.anyio, pytest.mark.timeout(150)]
+pytestmark = [pytest.mark.interop, pytest.mark.anyio]
 
 SECRET = "shared secret"
 MEETING_S = 120.0

@@ -14,7 +14,7 @@ from lab.net import Host, Lab, lab, needs_lab
 pytestmark = [pytest.mark.net, needs_lab]
 
 DELAY_S = 0.02
-ARRIVAL_S = 1.0  # longest wait for a datagram; every lost one costs this time
+ARRIVAL_S = 2.0  # longest wait for a datagram; every lost one costs this time
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def net() -> Iterator[Lab]:
     with lab(delay_s=DELAY_S) as net:
         yield net
     left = subprocess.run(["ip", "netns"], capture_output=True, text=True, check=True).stdout
-    assert not [host for host in net.hosts if host.name in left]
+    assert not [host for host in net.hosts if host.name in left.split()]
 
 
 def arrives(source: Host, target: Host, address: str | None = None, *, is_v6: bool = False) -> float | None:
@@ -61,7 +61,7 @@ def test_loss(net: Lab) -> None:
         for _ in range(200):
             out.sendto(b"x", into.getsockname())
         came = 0
-        while select([into], [], [], 0.2)[0]:
+        while select([into], [], [], ARRIVAL_S)[0]:
             came += len(into.recv(9))
     assert 126 <= came <= 194
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import subprocess
 from collections.abc import AsyncIterator
@@ -26,9 +27,11 @@ def install() -> None:
     """Install the packages of the lock file once; they stay in the (ignored) node_modules."""
     marker = FOLDER / "node_modules" / ".package-lock.json"
     lock = FOLDER / "package-lock.json"
-    if not marker.exists() or marker.stat().st_mtime < lock.stat().st_mtime:
-        command = ["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"]
-        subprocess.run(command, cwd=FOLDER, check=True, stdout=subprocess.DEVNULL)
+    with lock.open() as held:
+        fcntl.flock(held, fcntl.LOCK_EX)  # several test workers may ask at once
+        if not marker.exists() or marker.stat().st_mtime < lock.stat().st_mtime:
+            command = ["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"]
+            subprocess.run(command, cwd=FOLDER, check=True, stdout=subprocess.DEVNULL)
 
 
 class JsNet:

@@ -26,7 +26,7 @@ import anyio
 from anyio.abc import ByteReceiveStream, Process
 from blake3 import blake3
 
-DEADLINE_S = 10.0  # loopback answers in milliseconds; the rest is for two busy cores
+DEADLINE_S = 30.0  # loopback answers in milliseconds; the rest is for two busy cores
 START_S = 20.0  # a peer with a relay measures latencies for 3 s before it is ready
 CLOSE_S = 10.0  # the peer itself stops waiting after 9 s
 EOF_S = 5.0  # after EOF it exits within 0.5 s

@@ -70,7 +70,7 @@ def test_a_host_that_closes_only_stdout_is_gone() -> None:
         assert host.process.stdout is not None
         host.process.stdout.close()
         host.request("ping")
-        assert host.wait(3) == 0
+        assert host.wait() == 0
 
 
 def test_a_host_that_sleeps_is_not_dead() -> None:

@@ -54,10 +54,10 @@ def bring_into(host: Host, state: str) -> None:
     if state == "event flood":
         host.result("events.subscribe")
         host.request("toy.flood", count=20_000)
-        assert host.is_readable(5)
+        assert host.is_readable(30)
     elif state == "one chunk over the limit":
         host.push(line("toy.blob", "x", bytes=2_000) * 700)
-        assert host.is_readable(5)
+        assert host.is_readable(30)
     elif state == "answers stalled, stdin full":
         host.push(line("toy.blob", "x", bytes=2_000) * 20_000)
     elif state == "request in flight":
@@ -100,6 +100,7 @@ def seconds_to_end(hosts: dict[str, Host], pulled: dict[str, float]) -> dict[str
 
 @pytest.mark.parametrize("state", STATES)
 @pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.alone
 def test_gone_in_time(transport: str, state: str, record_property: Callable[[str, object], None]) -> None:
     env, triggers = TRANSPORTS[transport]
     with ExitStack() as stack:
@@ -145,7 +146,7 @@ def test_a_sigterm_during_start_up_ends_it() -> None:
         while not _blocks_sigterm(host):
             assert time.monotonic() < deadline
         host.terminate()
-        assert host.wait(3) == 0
+        assert host.wait() == 0
 
 
 def _blocks_sigterm(host: Host) -> bool:
@@ -166,7 +167,7 @@ def test_sighup_ends_it_unless_started_by_nohup() -> None:
     with Host(sys.executable, "-c", WITH_SIGHUP, sys.executable, "-m", "kukuri_sidecar") as host:
         host.result("ping")
         host.process.send_signal(signal.SIGHUP)
-        assert host.wait(3) == 0
+        assert host.wait() == 0
     with Host("sh", "-c", "trap '' HUP; exec \"$@\"", "sh", sys.executable, "-m", "kukuri_sidecar") as host:
         host.result("ping")
         host.process.send_signal(signal.SIGHUP)

@@ -25,7 +25,7 @@ DOCUMENT: Json = schema.openrpc()
 
 def run(*arguments: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
     env = {"PYTHONPATH": str(ROOT / "sidecar"), "PATH": ""}
-    return subprocess.run([*REAL, *arguments], capture_output=True, text=True, timeout=20, env=env, cwd=cwd)
+    return subprocess.run([*REAL, *arguments], capture_output=True, text=True, timeout=60, env=env, cwd=cwd)
 
 
 def test_the_checked_in_files_are_current() -> None:
@@ -121,7 +121,7 @@ def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
     other = subprocess.run(
         [*REAL, "--openrpc"],
         capture_output=True,
-        timeout=20,
+        timeout=60,
         check=True,
         env={"PYTHONPATH": str(ROOT / "sidecar"), "PYTHONHASHSEED": "7"},
     ).stdout

@@ -106,13 +106,13 @@ def test_shutdown_reports_and_ends_with_0() -> None:
             "unsent_messages": 0,
         }
         assert host.drain() == []
-        assert host.wait(2) == 0
+        assert host.wait() == 0
 
 
 def test_shutdown_without_a_node() -> None:
     with Host() as host:
         assert host.result("shutdown")["graceful"] is True
-        assert host.wait(2) == 0
+        assert host.wait() == 0
 
 
 @pytest.mark.parametrize("started", [False, True])
@@ -124,7 +124,7 @@ def test_shutdown_while_initializing(started: bool) -> None:
         host.send(line("shutdown", "end"))
         answers = {answer["id"]: kind(answer) for answer in host.drain()}
         assert answers == {"start": "cancelled", "end": "ok"}
-        assert host.wait(2) == 0
+        assert host.wait() == 0
 
 
 def test_initialize_can_be_cancelled_and_tried_again() -> None:
@@ -175,7 +175,7 @@ def test_the_exit_code_tells_why_initialize_failed(env: str, params: Json, wante
         assert "secret text" not in json.dumps(answer)
         assert kind(host.call("node.info")) == "not_initialized"
         host.close_stdin()
-        assert host.wait(3) == code
+        assert host.wait() == code
 
 
 def test_a_later_success_or_a_shutdown_makes_it_0() -> None:
@@ -187,13 +187,13 @@ def test_a_later_success_or_a_shutdown_makes_it_0() -> None:
                 host.close_stdin()
             else:
                 host.result("shutdown")
-            assert host.wait(3) == 0
+            assert host.wait() == 0
 
 
 def test_a_node_that_crashes_ends_the_process_with_70() -> None:
     with Host(*TOY, env={"FAKE_NODE": "crash"}) as host:
         host.result("initialize", api_version=1)
-        assert host.wait(3) == 70
+        assert host.wait() == 70
         assert "a bug of the node" in host.stderr()
 
 

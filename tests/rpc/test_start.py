@@ -78,6 +78,6 @@ def test_the_rest_is_loaded_behind_the_first_answer() -> None:
 
 
 def test_the_self_test_imports_everything() -> None:
-    run = subprocess.run([*REAL, "--selftest"], capture_output=True, text=True, timeout=20, env=ENV)
+    run = subprocess.run([*REAL, "--selftest"], capture_output=True, text=True, timeout=60, env=ENV)
     assert run.returncode == 0, run.stderr
     assert run.stdout.startswith("selftest ok, ")

@@ -84,7 +84,7 @@ def test_a_header_without_a_length_is_answered_and_ends_it() -> None:
     with Host() as host:
         host.send(b"Content-Type: json\r\n\r\n{}")
         assert kind(host.read_framed()) == "parse_error"
-        assert host.wait(3) == 0
+        assert host.wait() == 0
 
 
 @pytest.mark.parametrize(("size", "fits"), [(MIB - 1, True), (MIB, True), (MIB + 1, False)])
@@ -124,7 +124,7 @@ def test_files_as_stdin_and_stdout() -> None:
             stdin=source,
             stdout=sink,
             stderr=subprocess.PIPE,
-            timeout=10,
+            timeout=60,
             env={**os.environ, "PYTHONPATH": str(ROOT / "sidecar")},
         )
         sink.seek(0)
@@ -139,7 +139,7 @@ def test_a_terminal_as_stdin() -> None:
             os.write(mine, line("ping", 1))
             assert host.read()["id"] == 1
             os.write(mine, b"\x04")  # end of file, as a user types it
-            assert host.wait(3) == 0
+            assert host.wait() == 0
     finally:
         os.close(mine)
         os.close(theirs)
@@ -176,7 +176,7 @@ def test_the_blocking_mode_of_a_shared_stdout_is_given_back() -> None:
             stderr=subprocess.DEVNULL,
             env={**os.environ, "PYTHONPATH": str(ROOT / "sidecar")},
         )
-        run.communicate(line("ping", 1), timeout=10)
+        run.communicate(line("ping", 1), timeout=60)
         assert os.get_blocking(writer)
         assert json.loads(os.read(reader, 65_536))["id"] == 1
     finally:
@@ -193,7 +193,7 @@ def test_started_without_a_standard_descriptor(closed: str, code: int) -> None:
         ["sh", "-c", f'exec "$@" {closed}>&-', "sh", *REAL],
         input=line("ping", 1),
         capture_output=True,
-        timeout=10,
+        timeout=60,
         env={**os.environ, "PYTHONPATH": str(ROOT / "sidecar")},
     )
     assert run.returncode == code
@@ -242,7 +242,7 @@ def test_a_host_that_does_not_read_costs_bounded_memory_and_stalls_nobody(env: d
         host.result("events.subscribe")
         before = host.result("toy.stats")
         host.send(line("toy.flood", "flood", count=200_000))
-        assert host.is_readable(5)
+        assert host.is_readable(30)
         requests = line("toy.blob", "blob", bytes=2_000) * 60_000
         taken = host.push(requests, patience_s=1.0)
         assert taken < 1 * MIB, "reading has stopped"
@@ -294,4 +294,4 @@ def test_stderr_that_nobody_reads_stalls_nobody() -> None:
             host.call("toy.fail", kind=f"x{index}")
         assert host.result("log.get", level="error", limit=5)["dropped"] > 0
         host.close_stdin()
-        assert host.wait(3) == 0
+        assert host.wait() == 0

@@ -38,7 +38,7 @@ def hold_against_targets(figures: Figures) -> None:
         assert figures.depth(50) <= 6
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.long
 def test_ten_thousand_nodes_on_messages() -> None:
     """About 20 s of one core; `make sim-dht` measures more items, and up to 50,000 nodes."""
     sim, _ = settled(10_000, SEED)
@@ -50,7 +50,6 @@ def test_ten_thousand_nodes_on_messages() -> None:
         hold_against_targets(look_up(sim, items, dead))
 
 
-@pytest.mark.timeout(120)
 def test_a_thousand_nodes_on_datagrams() -> None:
     """Includes the codecs; the figures must be the same."""
     sim, _ = settled(1_000, SEED, is_byte_level=True)
@@ -66,7 +65,6 @@ def joined(nodes: int, *, loss: float = 0.0) -> DhtSim:
     return sim
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_nodes_that_join_one_by_one_find_each_other(loss: float) -> None:
     """No routing table is prefilled: every node starts with three others."""
@@ -79,7 +77,6 @@ def test_nodes_that_join_one_by_one_find_each_other(loss: float) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 def test_a_thousand_nodes_join_one_by_one() -> None:
     sim = joined(1_000)
     items, puts = publish(sim, 100)
@@ -87,7 +84,6 @@ def test_a_thousand_nodes_join_one_by_one() -> None:
     hold_against_targets(look_up(sim, items, 0.2))
 
 
-@pytest.mark.timeout(60)
 def test_values_too_large_for_strangers_cost_one_round_trip_more() -> None:
     """Serving nodes ping an unverified address before they send it more than three times the query's size."""
     sim, _ = settled(500, SEED)
@@ -97,7 +93,6 @@ def test_values_too_large_for_strangers_cost_one_round_trip_more() -> None:
     assert figures.first_s(50) <= 0.5
 
 
-@pytest.mark.timeout(60)
 def test_peers_are_found_by_infohash_alone() -> None:
     sim, _ = settled(500, SEED)
     info_hash = Target(sim.rng.randbytes(20))
@@ -116,7 +111,7 @@ def test_peers_are_found_by_infohash_alone() -> None:
 # --- attackers ----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.long
 def test_two_hundred_sybils_around_the_key_hide_nothing() -> None:
     """Ids within 2^-30 of the target in five /24 networks.
 
@@ -140,7 +135,6 @@ def test_two_hundred_sybils_around_the_key_hide_nothing() -> None:
 # --- time ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.timeout(120)
 def test_half_an_hour_of_hectic_churn() -> None:
     result = churn(SEED, nodes=80, hours=0.5, half_life_s=900.0)
     assert result.deaths > 50

@@ -16,8 +16,6 @@ from sim.gossip_scenarios import churn, first_neighbors_die, join_flood, kill, p
 from sim.gossip_sim import UPSTREAM_SEEDS, Figures, GossipSim, SimNode, run_scenario
 from sim.kernel import Kernel, LinkConfig
 
-pytestmark = pytest.mark.timeout(120)  # seconds of CPU time, on a machine that may be busy
-
 # iroh-gossip tests/sim.rs: single, multi, burst
 GATES = {"single": (15.0, 0.2), "multi": (18.0, 1.0), "all": (30.0, 3.0)}
 
@@ -185,6 +183,7 @@ def test_the_kernel_keeps_the_order_of_equal_times() -> None:
     ("count", "killed", "at", "target"),
     [(300, 0.5, 0.0, 0.98), (1_000, 0.9, 4.0, 0.99), (1_000, 0.95, 30.0, 0.95)],
 )
+@pytest.mark.long
 def test_a_mass_failure_is_survived(count: int, killed: float, at: float, target: float) -> None:
     """iroh-gossip with 1,000 nodes: 0.99 at 4 s after 90 % died, 0.63 at 30 s after 95 %."""
     failure = kill(settled(count, seed=0, quiet_s=60.0), killed, times=(at,))

@@ -51,6 +51,7 @@ class Listener:
 
 @pytest.mark.parametrize("mode", [Mode.RAW, Mode.SIGNED])
 @pytest.mark.parametrize(("later_s", "is_remembered"), [(0, True), (60, True), (91, False), (3_600, False)])
+@pytest.mark.long
 def test_ten_thousand_frames_come_again(mode: Mode, later_s: float, is_remembered: bool) -> None:
     """Signed messages are never delivered twice; ids of others are remembered for 90 s, as in Rust nodes."""
     listener = Listener(mode)

@@ -11,14 +11,12 @@ from pathlib import Path
 import pytest
 
 TABLE = Path(__file__).with_name("known.toml")
-TIMEOUT_S = 600  # a hang; Wine's one server makes everything slower on a busy machine
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Expect the listed failures, for the reason that the table gives."""
     reasons = known()
     for item in items:
-        item.add_marker(pytest.mark.timeout(TIMEOUT_S), append=False)
         if reason := reasons.get(item.nodeid) or reasons.get(item.nodeid.partition("[")[0]):
             item.add_marker(
                 pytest.mark.xfail(reason=reason, strict=True, run=not reason.startswith("Too long"))
