@@ -207,7 +207,7 @@ adversary: $(BINARY) ## [ONLY="sybils holes"] [SECONDS=10]: attacks on a sidecar
 	@tests/peers/build_rust_peers.sh >/dev/null
 	@PYTHONPATH=sidecar:tests $(PY) -m adversary.report --seconds $(or $(SECONDS),10) $(if $(ONLY),--only $(ONLY))
 
-fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to tests/fuzz/figures.md
+fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=100000000]: any bytes into every parser, state machine and server; adds to .cache/fuzz/figures.md
 	@$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes -r tests/fuzz/requirements.lock
 	@PYTHONPATH=sidecar:tests $(PY) -m fuzz.report --keep --seconds $(or $(SECONDS),120) $(if $(CASES),--until $(CASES)) $(if $(ONLY),--only $(ONLY))
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import TypeVar
 
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import ID_BITS, node_id_of
 from kukuri_sidecar.proto.dht.events import Command, Control, Datagram, DhtEffect, SendDatagram
 from kukuri_sidecar.proto.dht.node import DhtCore
@@ -64,7 +64,7 @@ class Wired:
         self.core = DhtCore(
             is_v6=is_v6,
             rng=Random(seed),
-            config=DhtConfig(mode=mode, **config),  # type: ignore[arg-type]
+            config=DhtCoreConfig(mode=mode, **config),  # type: ignore[arg-type]
             bootstrap=bootstrap,
             saved=SavedNode(node_id, tuple(nodes)),
         )

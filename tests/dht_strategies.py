@@ -10,14 +10,14 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
 from kukuri_sidecar.wire.krpc import (
     VERSION,
-    AnnouncePeer,
+    AnnouncePeerQuery,
     Error,
-    FindNode,
+    FindNodeQuery,
     Get,
-    GetPeers,
+    GetPeersQuery,
     Ping,
-    PutImmutable,
-    PutMutable,
+    PutImmutableQuery,
+    PutMutableQuery,
     Query,
     Response,
     SampleInfohashes,
@@ -58,12 +58,12 @@ items = st.builds(
 )
 args = st.one_of(
     st.just(Ping()),
-    st.builds(FindNode, targets, wants),
-    st.builds(GetPeers, targets, wants),
-    st.builds(AnnouncePeer, targets, ports, st.booleans(), tokens),
+    st.builds(FindNodeQuery, targets, wants),
+    st.builds(GetPeersQuery, targets, wants),
+    st.builds(AnnouncePeerQuery, targets, ports, st.booleans(), tokens),
     st.builds(Get, targets, st.none() | seqs, wants, st.none() | tokens),
-    st.builds(PutMutable, items, tokens, st.none() | seqs),
-    st.builds(PutImmutable, values, tokens),
+    st.builds(PutMutableQuery, items, tokens, st.none() | seqs),
+    st.builds(PutImmutableQuery, values, tokens),
     st.builds(SampleInfohashes, targets, wants),
 )
 queries = st.builds(Query, tids, node_ids, args, st.booleans(), versions)

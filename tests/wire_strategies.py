@@ -16,7 +16,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     IHave,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Prune,
     Shuffle,
@@ -43,7 +43,7 @@ endpoint_addrs = st.builds(
 )
 
 peer_data = st.none() | st.binary(max_size=200)
-peer_infos = st.builds(PeerInfo, endpoint_ids, peer_data)
+peer_infos = st.builds(PeerWithData, endpoint_ids, peer_data)
 _peers = st.lists(peer_infos, max_size=8).map(tuple)
 _trees = st.just(b"") | st.binary(min_size=TREE_BYTES, max_size=TREE_BYTES)
 gossips = st.builds(Gossip, message_ids, st.binary(max_size=300), st.none() | u16, _trees)

@@ -99,7 +99,7 @@ def reflection(target: Target, seconds: float) -> dict[str, float | str]:
     where = DhtTarget(bytes(20))
     questions = [
         encode(krpc.Query(b"aa", DhtNodeId(RNG.randbytes(20)), args))
-        for args in (krpc.Ping(), krpc.FindNode(where), krpc.GetPeers(where), krpc.Get(where))
+        for args in (krpc.Ping(), krpc.FindNodeQuery(where), krpc.GetPeersQuery(where), krpc.Get(where))
     ]
     questions.append(
         (b"\xc0\x1a\x2a\x3a\x4a\x08" + RNG.randbytes(8) + b"\x08" + RNG.randbytes(8)).ljust(1_200, b"\0")

@@ -54,7 +54,7 @@ class Liars:
     def introduce(self) -> None:
         """Query honest nodes, so that they add us to their routing tables."""
         for one, info in self.sockets.values():
-            question = krpc.Query(RNG.randbytes(4), info.node_id, krpc.FindNode(self.old.target))
+            question = krpc.Query(RNG.randbytes(4), info.node_id, krpc.FindNodeQuery(self.old.target))
             one.sendto(encode(question), RNG.choice(self.nodes))
 
     def answer(self, fd: int) -> None:

@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     IHave,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     ShuffleReply,
     decode,
@@ -183,9 +183,9 @@ def slander(target: Target, seconds: float) -> dict[str, float | str]:
     gang = _members(target, 4)
     named = 0
 
-    def victim_of_slander() -> PeerInfo:
+    def victim_of_slander() -> PeerWithData:
         ports = (SocketAddr(target.bystander, 1_000 + RNG.randrange(60_000)) for _ in range(8))
-        return PeerInfo(_new_id(), encode_peer_data(None, ports))
+        return PeerWithData(_new_id(), encode_peer_data(None, ports))
 
     for number in paced(40, seconds):
         member = gang.members[number % len(gang.members)]

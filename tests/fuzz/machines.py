@@ -23,7 +23,7 @@ from kukuri_sidecar.proto.dht.events import (
     LookupId,
     PutMutable,
 )
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     GossipInput,
@@ -35,15 +35,15 @@ from kukuri_sidecar.proto.gossip.events import (
     Received,
 )
 from kukuri_sidecar.proto.gossip.state import GossipCore
-from kukuri_sidecar.proto.local.responder import Datagram, Introduce, LocalCore, Look, Say
+from kukuri_sidecar.proto.local.responder import AnnounceRecord, Introduce, LocalCore, Look, MulticastReceived
 from kukuri_sidecar.proto.relay.client import RelayClient, RelayEnded
 from kukuri_sidecar.proto.relay.server import Close, RelayTable
 from kukuri_sidecar.proto.relay.server import Effect as RelayEffect
-from kukuri_sidecar.proto.relay.server import Send as RelaySend
+from kukuri_sidecar.proto.relay.server import SendToClient as RelaySend
 from kukuri_sidecar.wire import gossip_messages as wire
 from kukuri_sidecar.wire import krpc, relay_frames
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.gossip_messages import PeerInfo
+from kukuri_sidecar.wire.gossip_messages import PeerWithData
 from kukuri_sidecar.wire.ids import DhtNodeId, MessageId, Target
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.local_record import LocalRecord
@@ -81,7 +81,7 @@ class GossipMachine:
     def __init__(self) -> None:
         self.now = 100.0
         self.core = GossipCore(
-            peer_id(0), Random(1), digest, GossipConfig(), takes_copies=lambda peer: bool(peer[-1] & 1)
+            peer_id(0), Random(1), digest, GossipCoreConfig(), takes_copies=lambda peer: bool(peer[-1] & 1)
         )
         for topic in (TOPIC, OTHER_TOPIC):
             self.core.handle(JoinTopic(topic, (peer_id(1), peer_id(2))), self.now)
@@ -156,8 +156,8 @@ class GossipMachine:
         content = bytes([number])
         return Broadcast(topic_id, content, message_id(content)) if topic_id in self.core.topics() else None
 
-    def _peer(self, number: int, script: Script) -> PeerInfo:
-        return PeerInfo(peer_id(number % 64), script.piece(64) if number & 0x80 else None)
+    def _peer(self, number: int, script: Script) -> PeerWithData:
+        return PeerWithData(peer_id(number % 64), script.piece(64) if number & 0x80 else None)
 
     def _id(self, number: int) -> MessageId:
         return message_id(bytes([number]))
@@ -238,11 +238,11 @@ class LocalMachine:
                 case 0:
                     self.now = let_pass(self.core, self.now, TICKS_S[kind // 8 % len(TICKS_S)])
                 case 1:
-                    self.core.handle(Say(self.record if kind & 8 else None), self.now)
+                    self.core.handle(AnnounceRecord(self.record if kind & 8 else None), self.now)
                 case 2:
                     self.core.handle(Look() if kind & 8 else Introduce(), self.now)
                 case _:
-                    self.core.handle(Datagram(script.piece(), f"10.0.0.{kind}"), self.now)
+                    self.core.handle(MulticastReceived(script.piece(), f"10.0.0.{kind}"), self.now)
             within(self.core.cache.fill())
 
 

@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.dht.events import AnnouncePeer as Announce
 from kukuri_sidecar.proto.dht.events import LookupFinished, LookupId
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target
-from kukuri_sidecar.wire.krpc import AnnouncePeer, Args, GetPeers, Query
+from kukuri_sidecar.wire.krpc import AnnouncePeerQuery, Args, GetPeersQuery, Query
 from kukuri_sidecar.wire.krpc_decode import decode
 
 HERE = SocketAddr("127.0.0.1", 0)
@@ -53,18 +53,18 @@ class Tap:
 
         A lookup queries this node exactly once.
         """
-        return self._count(GetPeers, port, key)
+        return self._count(GetPeersQuery, port, key)
 
     def announces(self, port: int, key: Target | None = None) -> int:
         """Return how often the sidecar announced itself."""
-        return self._count(AnnouncePeer, port, key)
+        return self._count(AnnouncePeerQuery, port, key)
 
     def keys(self, port: int) -> set[Target]:
         """Return the keys under which the sidecar announced itself."""
         return {
             asked.args.info_hash
             for asked in self.asked
-            if asked.port == port and isinstance(asked.args, AnnouncePeer)
+            if asked.port == port and isinstance(asked.args, AnnouncePeerQuery)
         }
 
     async def until(self, is_true: Callable[[], bool], timeout_s: float = 30.0) -> None:
@@ -74,7 +74,7 @@ class Tap:
                 await self._changed.wait()
                 self._changed = anyio.Event()
 
-    def _count(self, kind: type[GetPeers | AnnouncePeer], port: int, key: Target | None) -> int:
+    def _count(self, kind: type[GetPeersQuery | AnnouncePeerQuery], port: int, key: Target | None) -> int:
         return sum(
             asked.port == port and isinstance(asked.args, kind) and key in (None, asked.args.info_hash)
             for asked in self.asked

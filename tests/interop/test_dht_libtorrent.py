@@ -210,7 +210,7 @@ async def test_c10_a_read_only_node_enters_no_table(
         for _ in range(3):
             await reader.find(Target(os.urandom(20)))
         for addr in [*(node.addr for node in net), ours.addr]:
-            answer = await raw.ask(addr, krpc.FindNode(Target(own_id)))
+            answer = await raw.ask(addr, krpc.FindNodeQuery(Target(own_id)))
             assert isinstance(answer, Response)
             assert own_id not in {near.node_id for near in answer.nodes or ()}
     for _ in range(5):
@@ -316,13 +316,13 @@ async def judged(raw: RawClient, node: SocketAddr) -> list[object]:
     assert isinstance(got, Response)
     assert got.token is not None
     puts = [
-        krpc.PutMutable(item, got.token, 99),  # with nothing stored, cas has no effect
-        krpc.PutMutable(item, got.token),  # the same item again
-        krpc.PutMutable(sign_item(secret, text(b"v"), 5), got.token),  # older seq
-        krpc.PutMutable(sign_item(secret, text(b"w"), 7), got.token, 5),  # cas mismatch
-        krpc.PutMutable(sign_item(secret, text(b"w"), 5), got.token, 5),  # older seq and cas mismatch
-        krpc.PutMutable(sign_item(secret, text(b"w"), 7), got.token, 6),
-        krpc.PutMutable(item._replace(signature=bytes(64), seq=9), got.token),
+        krpc.PutMutableQuery(item, got.token, 99),  # with nothing stored, cas has no effect
+        krpc.PutMutableQuery(item, got.token),  # the same item again
+        krpc.PutMutableQuery(sign_item(secret, text(b"v"), 5), got.token),  # older seq
+        krpc.PutMutableQuery(sign_item(secret, text(b"w"), 7), got.token, 5),  # cas mismatch
+        krpc.PutMutableQuery(sign_item(secret, text(b"w"), 5), got.token, 5),  # older seq and cas mismatch
+        krpc.PutMutableQuery(sign_item(secret, text(b"w"), 7), got.token, 6),
+        krpc.PutMutableQuery(item._replace(signature=bytes(64), seq=9), got.token),
     ]
     seen: list[object] = [getattr(await raw.ask(node, put), "code", "ok") for put in puts]
     for known in (6, 7, 8):
@@ -330,8 +330,8 @@ async def judged(raw: RawClient, node: SocketAddr) -> list[object]:
         assert isinstance(got, Response)
         seen += [got.seq, got.value]
     for args in (
-        krpc.AnnouncePeer(Target(os.urandom(20)), 1, False, b"wrong"),
-        krpc.PutImmutable(text(b"x"), b"wrong"),
+        krpc.AnnouncePeerQuery(Target(os.urandom(20)), 1, False, b"wrong"),
+        krpc.PutImmutableQuery(text(b"x"), b"wrong"),
     ):
         seen.append(getattr(await raw.ask(node, args), "code", "ok"))
     return seen

@@ -137,7 +137,7 @@ async def test_immutable_values_travel_both_ways(ours: OurNode, raw: RawClient, 
         got = await raw.ask(addr, krpc.Get(target))
         assert isinstance(got, Response)
         assert got.token is not None
-        assert isinstance(await raw.ask(addr, krpc.PutImmutable(mine, got.token)), Response)
+        assert isinstance(await raw.ask(addr, krpc.PutImmutableQuery(mine, got.token)), Response)
     assert await net.get_immutable(6, target) == bencode.decode(mine)
     theirs = await net.put_immutable(6, value)
     got = await raw.ask(net.addrs[1], krpc.Get(theirs))
@@ -205,7 +205,7 @@ async def test_c10_a_read_only_node_enters_no_table(ours: OurNode, raw: RawClien
         for _ in range(3):
             await reader.find(Target(os.urandom(20)))
         for addr in [*net.addrs, ours.addr]:
-            answer = await raw.ask(addr, krpc.FindNode(Target(own_id)))
+            answer = await raw.ask(addr, krpc.FindNodeQuery(Target(own_id)))
             assert isinstance(answer, Response)
             assert own_id not in {near.node_id for near in answer.nodes or ()}
     async with rust_net(1, [ours.addr], is_client=True) as silent:
@@ -221,7 +221,7 @@ async def test_all_variants_of_one_seq_are_read(ours: OurNode, raw: RawClient, n
         got = await raw.ask(addr, krpc.Get(item.target, 0))
         assert isinstance(got, Response)
         assert got.token is not None
-        assert isinstance(await raw.ask(addr, krpc.PutMutable(item, got.token)), Response)
+        assert isinstance(await raw.ask(addr, krpc.PutMutableQuery(item, got.token)), Response)
     assert await ours.variants(secret.endpoint_id) == items
     newest, _ = await ours.get(secret.endpoint_id)
     assert newest in items
@@ -355,7 +355,7 @@ async def test_a_put_without_a_target_is_not_understood(
     assert isinstance(got, Response)
     assert got.token is not None
     tid = b"\xff\xfe\xfd\xfc"
-    put = krpc.Query(tid, raw.node_id, krpc.PutMutable(item, got.token), read_only=True)
+    put = krpc.Query(tid, raw.node_id, krpc.PutMutableQuery(item, got.token), read_only=True)
     fields: Any = bencode.decode(encode(put))
     if not has_target:
         del fields[b"a"][b"target"]

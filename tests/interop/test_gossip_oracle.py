@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from kukuri_sidecar.proto.gossip.config import GossipConfig, MembershipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     ClosePeer,
@@ -50,7 +50,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     IHave,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Prune,
     Shuffle,
@@ -178,8 +178,8 @@ class Carrier:
         self.data = encode_peer_data(None, addresses)
 
     @property
-    def info(self) -> PeerInfo:
-        return PeerInfo(self.id, self.data)
+    def info(self) -> PeerWithData:
+        return PeerWithData(self.id, self.data)
 
     def send(self, topic: TopicId, *messages: GossipMessage) -> None:
         for message in messages:
@@ -281,7 +281,7 @@ def test_shuffle_is_answered_with_as_many_nodes_and_their_data_verbatim(
     a, b, c = carriers
     a.meet(topic)
     extra = b"\xe1\x53\x43 after the addresses"  # unknown trailing bytes are ignored and forwarded
-    nodes = (PeerInfo(b.id, b.data + extra), PeerInfo(c.id, None))[:count]
+    nodes = (PeerWithData(b.id, b.data + extra), PeerWithData(c.id, None))[:count]
     a.send(topic, Shuffle(a.id, nodes, 0))
     reply = a.expect(topic, ShuffleReply)
     assert sorted(reply.nodes) == sorted(nodes)
@@ -470,14 +470,14 @@ def test_topics_it_has_not_joined_are_passed_over(
 
 # --- our core against the oracle ----------------------------------------------------------------------------
 
-FAST = GossipConfig(membership=MembershipConfig(shuffle_interval_s=0.4))
+FAST = GossipCoreConfig(membership=MembershipConfig(shuffle_interval_s=0.4))
 
 
 class CoreNode:
     """Our production core behind a carrier; cores pass messages to each other without a network."""
 
     def __init__(
-        self, carrier: Carrier, topic: TopicId, others: list[CoreNode], config: GossipConfig
+        self, carrier: Carrier, topic: TopicId, others: list[CoreNode], config: GossipCoreConfig
     ) -> None:
         self.carrier, self.topic, self.others = carrier, topic, others
         self.core = GossipCore(carrier.id, Random(carrier.number), message_id, config)

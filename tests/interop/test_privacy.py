@@ -15,7 +15,7 @@ from kukuri_sidecar.wire import upnp
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import parse_packet
 from kukuri_sidecar.wire.ids import TopicId
-from kukuri_sidecar.wire.krpc import AnnouncePeer, Args, PutMutable, Query
+from kukuri_sidecar.wire.krpc import AnnouncePeerQuery, Args, PutMutableQuery, Query
 from kukuri_sidecar.wire.krpc_decode import decode
 from kukuri_sidecar.wire.pkarr import packet_from_item
 from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, announce_key
@@ -50,7 +50,7 @@ def own(sent: Sequence[Sent], *but: str) -> list[Sent]:
 
 
 def announced(sent: Sequence[Sent]) -> set[bytes]:
-    return {args.info_hash for one in sent if isinstance(args := query(one), AnnouncePeer)}
+    return {args.info_hash for one in sent if isinstance(args := query(one), AnnouncePeerQuery)}
 
 
 def keys(topic_id: str) -> set[bytes]:
@@ -71,11 +71,11 @@ async def test_what_is_published_is_what_is_described() -> None:
                     "topic_id"
                 ]
                 await host.wait("discovery.published", sink="dht", ok=True, timeout_s=30)
-                await space.until(lambda one: isinstance(query(one), AnnouncePeer))
+                await space.until(lambda one: isinstance(query(one), AnnouncePeerQuery))
                 after = await host.call("privacy.describe")
         sent = own(space.datagrams(), *dht.addresses)
 
-    items = [args.item for one in sent if isinstance(args := query(one), PutMutable)]
+    items = [args.item for one in sent if isinstance(args := query(one), PutMutableQuery)]
     (row,) = after["published"]
     assert {item.public_key.hex() for item in items} == {host.endpoint_id}
     assert {str(a) for item in items for a in parse_packet(packet_from_item(item)).addresses} | {
@@ -126,7 +126,7 @@ async def test_when_nothing_may_be_said_nothing_is_sent() -> None:
                 )
         sent = own(space.datagrams(), *dht.addresses)
     assert sent
-    assert not any(isinstance(query(one), PutMutable | AnnouncePeer) for one in sent)
+    assert not any(isinstance(query(one), PutMutableQuery | AnnouncePeerQuery) for one in sent)
 
     with captured() as space:
         async with node(config={**silent, "enable_dht": False}, prefix=space.prefix) as host:

@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.net import network_watch
-from kukuri_sidecar.net.network_watch import SLEPT_S, TICK_S, Change, DefaultRoutes, watch
+from kukuri_sidecar.net.network_watch import SLEPT_S, TICK_S, DefaultRoutes, SystemChange, watch
 
 pytestmark = pytest.mark.anyio
 
@@ -42,7 +42,7 @@ ROUTE_DELETED = (
 )
 
 
-def said(routes: DefaultRoutes, *messages: str) -> set[Change]:
+def said(routes: DefaultRoutes, *messages: str) -> set[SystemChange]:
     return routes.read(b"".join(map(bytes.fromhex, messages)))
 
 
@@ -50,11 +50,11 @@ def said(routes: DefaultRoutes, *messages: str) -> set[Change]:
 def test_what_the_kernel_says() -> None:
     routes = DefaultRoutes()
     assert said(routes, DUMPED_ROUTE + "03000000", END_OF_DUMP) == set()  # existing routes are no change
-    assert said(routes, ADDRESS_ADDED, ITS_LOCAL_ROUTE) == {Change.ADDRESSES}
+    assert said(routes, ADDRESS_ADDED, ITS_LOCAL_ROUTE) == {SystemChange.ADDRESSES}
     assert said(routes, OTHER_ROUTE) == set()
-    assert said(routes, ROUTE_REPLACED) == {Change.ROUTE}
+    assert said(routes, ROUTE_REPLACED) == {SystemChange.ROUTE}
     assert said(routes, ROUTE_REPLACED) == set()  # a repeated router advertisement
-    assert said(routes, ROUTE_DELETED) == {Change.ROUTE}
+    assert said(routes, ROUTE_DELETED) == {SystemChange.ROUTE}
     assert said(routes, ROUTE_DELETED) == set()
 
 
@@ -70,7 +70,7 @@ class Machine:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.slept_s = 0.0
-        self.changes: list[Change] = []
+        self.changes: list[SystemChange] = []
         self.gateway = ("192.168.0.1", "192.168.0.7")
         monkeypatch.setattr(network_watch, "_open_netlink", lambda: None)
         monkeypatch.setattr(network_watch, "find_gateway", lambda: self.gateway)
@@ -82,14 +82,14 @@ class Machine:
 @pytest.mark.parametrize(
     ("slept_s", "expected"),
     [
-        (SLEPT_S - 0.1, Change.ADDRESSES),
-        (SLEPT_S, Change.SLEPT),
-        (8 * 3600, Change.SLEPT),
-        (-3600, Change.ADDRESSES),  # the clock was set back
+        (SLEPT_S - 0.1, SystemChange.ADDRESSES),
+        (SLEPT_S, SystemChange.SLEPT),
+        (8 * 3600, SystemChange.SLEPT),
+        (-3600, SystemChange.ADDRESSES),  # the clock was set back
     ],
 )
 async def test_a_long_sleep_is_noticed(
-    monkeypatch: pytest.MonkeyPatch, slept_s: float, expected: Change
+    monkeypatch: pytest.MonkeyPatch, slept_s: float, expected: SystemChange
 ) -> None:
     machine = Machine(monkeypatch)
     async with anyio.create_task_group() as tasks:
@@ -98,7 +98,7 @@ async def test_a_long_sleep_is_noticed(
         machine.slept_s += slept_s
         await anyio.sleep(2 * TICK_S)
         tasks.cancel_scope.cancel()
-    assert machine.changes == [Change.ADDRESSES, expected, Change.ADDRESSES]
+    assert machine.changes == [SystemChange.ADDRESSES, expected, SystemChange.ADDRESSES]
 
 
 async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -110,4 +110,4 @@ async def test_another_router_is_noticed(monkeypatch: pytest.MonkeyPatch) -> Non
         machine.gateway = ("192.168.0.254", "192.168.0.7")
         await anyio.sleep(2 * TICK_S)
         tasks.cancel_scope.cancel()
-    assert machine.changes == [Change.ADDRESSES, Change.ROUTE, Change.ADDRESSES]
+    assert machine.changes == [SystemChange.ADDRESSES, SystemChange.ROUTE, SystemChange.ADDRESSES]

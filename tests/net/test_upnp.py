@@ -12,7 +12,7 @@ import pytest
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.net.upnp import MAX_PORTS, RouterRefuses, UpnpRouter
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.upnp import MAX_DOCUMENT_BYTES, Service
+from kukuri_sidecar.wire.upnp import MAX_DOCUMENT_BYTES, UpnpService
 
 pytestmark = pytest.mark.anyio
 
@@ -40,7 +40,7 @@ async def router(answer: Callable[[str, str], str | int]) -> AsyncIterator[UpnpR
     address = await server.bind()
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(server.run)
-        yield UpnpRouter([Service(SERVICE, f"http://{address}/control")], "127.0.0.1")
+        yield UpnpRouter([UpnpService(SERVICE, f"http://{address}/control")], "127.0.0.1")
         tasks.cancel_scope.cancel()
 
 
@@ -88,6 +88,6 @@ async def test_refusals(address: str | int, mapping: str | int, code: str) -> No
 
 
 async def test_nobody_there() -> None:
-    one = UpnpRouter([Service(SERVICE, "http://127.0.0.1:9/")], "127.0.0.1")
+    one = UpnpRouter([UpnpService(SERVICE, "http://127.0.0.1:9/")], "127.0.0.1")
     with pytest.raises(RouterRefuses):
         await one.open(PORT, 600, PORT)

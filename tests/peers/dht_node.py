@@ -12,7 +12,7 @@ import anyio
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
     FindNode,
@@ -123,7 +123,7 @@ async def our_node(
 ) -> AsyncIterator[OurNode]:
     """Start a node at ``host``.
 
-    ``config`` contains fields of ``DhtConfig``, with ``mode`` "client" by default.
+    ``config`` contains fields of ``DhtCoreConfig``, with ``mode`` "client" by default.
     """
     udp = UdpSocket(SocketAddr(host, 0), UdpCounters())
     timer_queue = TimerQueue()
@@ -133,7 +133,7 @@ async def our_node(
             udp.send(data, to)
 
     dht = Dht(
-        config=DhtConfig(**{"mode": "client", **config}),
+        config=DhtCoreConfig(**{"mode": "client", **config}),
         bootstrap=[str(addr) for addr in bootstrap],
         timer_queue=timer_queue,
         rng=SystemRandom(),

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kukuri_sidecar.errors import NotInitialized, OutcomeUnknown, ShuttingDown
 from kukuri_sidecar.rpc.dispatch import MAX_BATCH, MAX_EXECUTING, MAX_HELD_BYTES, MAX_WAITING
-from kukuri_sidecar.rpc.framing import Fault
+from kukuri_sidecar.rpc.framing import FramingFault
 from rpc.dispatching import Careless, Desk, Toy, kinds, request, run
 
 Json = Any  # any JSON value
@@ -147,7 +147,7 @@ def test_every_error_carries_its_kind(early: bool, caplog: pytest.LogCaptureFixt
         desk = Desk(methods)
         answers = await desk.talk(
             b"{",
-            Fault.OVERSIZE,
+            FramingFault.OVERSIZE,
             {"jsonrpc": "2.0"},
             request(1, "nope"),
             request(2, "subtract", {"minuend": 1}),

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, MAX_HEADER_BYTES, Fault, Frame, Framer, Framing
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, MAX_HEADER_BYTES, Frame, Framer, Framing, FramingFault
 
 LIMIT = 16
 BOM = b"\xef\xbb\xbf"
@@ -70,7 +70,7 @@ def test_any_cut_of_headers_gives_the_same_frames(pieces: list[bytes], places: l
 def test_any_bytes_give_frames_within_the_limit_and_never_raise(data: bytes, places: list[int]) -> None:
     got = frames(*cut(data, places))
     assert got == frames(data)
-    assert all(isinstance(frame, Fault) or len(frame) <= LIMIT for frame in got)
+    assert all(isinstance(frame, FramingFault) or len(frame) <= LIMIT for frame in got)
 
 
 @given(st.lists(st.binary(min_size=1, max_size=LIMIT)), st.sampled_from(["ndjson", "lsp"]))
@@ -86,21 +86,25 @@ def test_what_is_wrapped_is_read_back(bodies: list[bytes], framing: Framing) -> 
 def test_line_at_the_limit(size: int, fits: bool, end: bytes) -> None:
     """A line that is too long causes one error in its place; later lines are read normally."""
     line = b"{" * size
-    assert frames(b"{}\n", line + end, b"[]\n") == [b"{}", line if fits else Fault.OVERSIZE, b"[]"]
+    assert frames(b"{}\n", line + end, b"[]\n") == [b"{}", line if fits else FramingFault.OVERSIZE, b"[]"]
 
 
 @pytest.mark.parametrize(("size", "fits"), [(LIMIT - 1, True), (LIMIT, True), (LIMIT + 1, False)])
 def test_header_frame_at_the_limit(size: int, fits: bool) -> None:
     wrap = Framer("lsp").wrap
     body = b"x" * size
-    assert frames(wrap(b"{}"), wrap(body), wrap(b"[]")) == [b"{}", body if fits else Fault.OVERSIZE, b"[]"]
+    assert frames(wrap(b"{}"), wrap(body), wrap(b"[]")) == [
+        b"{}",
+        body if fits else FramingFault.OVERSIZE,
+        b"[]",
+    ]
 
 
 def test_the_limit_of_the_contract_is_one_mebibyte() -> None:
     body = b'"' + b"a" * (MAX_FRAME_BYTES - 2) + b'"'
     framer = Framer("ndjson")
     assert framer.feed(body + b"\n") == [body]
-    assert framer.feed(b" " + body + b"\n{}\n") == [Fault.OVERSIZE, b"{}"]
+    assert framer.feed(b" " + body + b"\n{}\n") == [FramingFault.OVERSIZE, b"{}"]
 
 
 @pytest.mark.parametrize("framing", ["ndjson", "lsp"])
@@ -154,8 +158,8 @@ def test_text_is_passed_through_untouched() -> None:
 )
 def test_a_header_without_a_length_ends_the_stream(block: bytes) -> None:
     first = b"Content-Length: 2\r\n\r\n{}"
-    assert frames(first + block + first) == [b"{}", Fault.BROKEN]
-    assert frames(*(bytes([byte]) for byte in first + block + first)) == [b"{}", Fault.BROKEN]
+    assert frames(first + block + first) == [b"{}", FramingFault.BROKEN]
+    assert frames(*(bytes([byte]) for byte in first + block + first)) == [b"{}", FramingFault.BROKEN]
 
 
 def test_the_largest_header_is_read() -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec import Raw
 
 from kukuri_sidecar.errors import NoNeighbors, ParseError
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Fault
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, FramingFault
 from kukuri_sidecar.rpc.messages import MAX_DEPTH, answer, classify, failure, id_of, parse
 from kukuri_sidecar.wire.addr import SocketAddr
 
@@ -28,11 +28,11 @@ from kukuri_sidecar.wire.addr import SocketAddr
         (b'"ab\xff"', 3),
         (b'"\xc3"', 1),
         (b"[1e999]", 7),
-        (Fault.OVERSIZE, MAX_FRAME_BYTES),
-        (Fault.BROKEN, 0),
+        (FramingFault.OVERSIZE, MAX_FRAME_BYTES),
+        (FramingFault.BROKEN, 0),
     ],
 )
-def test_bad_frames_are_parse_errors_with_an_offset(frame: bytes | Fault, offset: int) -> None:
+def test_bad_frames_are_parse_errors_with_an_offset(frame: bytes | FramingFault, offset: int) -> None:
     with pytest.raises(ParseError) as caught:
         parse(frame)
     assert caught.value.details == {"offset": offset}

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from kukuri_sidecar.rpc.framing import Framer
-from kukuri_sidecar.rpc.stdio import FRAMES_PER_TURN, Link
+from kukuri_sidecar.rpc.stdio import FRAMES_PER_TURN, StdioLink
 
 FRAME = b"{}\n"
 MANY_TURNS = 10_000
@@ -20,7 +20,7 @@ class Ends:
         self.has_room = True
         self.received = 0
         self._answers: list[bytes] = []
-        self.link = Link(
+        self.link = StdioLink(
             Framer("ndjson"),
             receive=self._receive,
             has_room=lambda: self.has_room,

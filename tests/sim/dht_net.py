@@ -14,7 +14,7 @@ from anyio.abc import TaskGroup, TaskStatus
 from kukuri_sidecar.node.dht.dht import Dht, RawDatagram
 from kukuri_sidecar.node.servers.dht_server import LOCAL
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.krpc import Message
 from kukuri_sidecar.wire.krpc_decode import decode
@@ -49,7 +49,7 @@ class DhtNet:
         host: str,
         *,
         bootstrap: Sequence[str] = (),
-        config: DhtConfig = LOCAL,
+        config: DhtCoreConfig = LOCAL,
         also: Sequence[SocketAddr] = (),
     ) -> Dht:
         """Start a service that is bound to port 4000 of ``host`` and to ``also``."""

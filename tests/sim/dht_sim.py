@@ -16,7 +16,7 @@ from math import inf, log
 from pathlib import Path
 from random import Random
 
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of
 from kukuri_sidecar.proto.dht.engine import Engine
 from kukuri_sidecar.proto.dht.events import (
@@ -41,7 +41,7 @@ from kukuri_sidecar.wire.ids import DhtNodeId
 
 MEDIAN_RTT_S, SIGMA = 0.12, 0.6
 QUERY_BYTES = 105  # size of a get that is not read-only; used for messages exchanged as objects
-CONFIG = DhtConfig(mode="server")
+CONFIG = DhtCoreConfig(mode="server")
 
 Effect = Outgoing | DhtEffect
 
@@ -68,7 +68,7 @@ class DhtSim:
     """The network. Add nodes, let them ``run``, start a ``lookup`` and ``wait`` for it."""
 
     def __init__(
-        self, seed: int, *, is_byte_level: bool = False, loss: float = 0.0, config: DhtConfig = CONFIG
+        self, seed: int, *, is_byte_level: bool = False, loss: float = 0.0, config: DhtCoreConfig = CONFIG
     ) -> None:
         self.rng = Random(seed)
         self.now = 0.0
@@ -94,7 +94,7 @@ class DhtSim:
         *,
         addr: SocketAddr | None = None,
         node_id: DhtNodeId | None = None,
-        config: DhtConfig | None = None,
+        config: DhtCoreConfig | None = None,
         saved: tuple[NodeInfo, ...] = (),
         is_settled: bool = False,
     ) -> SimNode:

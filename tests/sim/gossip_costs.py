@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from random import Random
 
 from gossip_script import TOPIC, digest, message_id, peer_id, sent_to
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import Delivered, JoinTopic, Received, Send
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Neighbor, Priority, decode, encode, frame
@@ -29,7 +29,7 @@ class IHaveFlood:
     asked: int  # Grafts that we sent to the attacker
 
 
-def ihave_flood(ids: int, config: GossipConfig | None = None) -> IHaveFlood:
+def ihave_flood(ids: int, config: GossipCoreConfig | None = None) -> IHaveFlood:
     """Let one neighbor announce ``ids`` nonexistent messages in a minute, beside an honest neighbor."""
     core = _core_with_neighbors(2, config)
     rng = Random(0)
@@ -72,7 +72,7 @@ def cpu_per_message_us(size: int, fan_out: int, count: int = 20_000) -> float:
     return (time.process_time() - started) / count * 1e6
 
 
-def _core_with_neighbors(count: int, config: GossipConfig | None = None) -> GossipCore:
+def _core_with_neighbors(count: int, config: GossipCoreConfig | None = None) -> GossipCore:
     core = GossipCore(peer_id(0), Random(0), digest, config)
     core.handle(JoinTopic(TOPIC), 0.0)
     for number in range(1, count + 1):

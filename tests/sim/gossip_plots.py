@@ -9,7 +9,7 @@ from statistics import mean
 import matplotlib as mpl
 from matplotlib.axes import Axes
 
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipConfig
+from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipCoreConfig
 from sim.gossip_scenarios import kill, partition, settled
 from sim.kernel import in_a_copy
 
@@ -21,13 +21,13 @@ KILL_TIMES_S = (0.0, 0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.
 SPLIT = (30, 1_800.0)  # nodes, seconds of separation
 SPLIT_SHOWN_S = 10.0
 SEEDS = range(3)  # each line is the mean of these swarms
-POLICIES = {"iroh-gossip 0.101": (UPSTREAM, "#c9772b"), "kukuri-sidecar": (GossipConfig(), "#1f5fa8")}
+POLICIES = {"iroh-gossip 0.101": (UPSTREAM, "#c9772b"), "kukuri-sidecar": (GossipCoreConfig(), "#1f5fa8")}
 INK, PALE = "#333333", "#dddddd"
 
 Line = tuple[list[float], list[float]]
 
 
-def after_deaths(config: GossipConfig) -> list[Line]:
+def after_deaths(config: GossipCoreConfig) -> list[Line]:
     """Return for each of ``KILLED`` the send times and the share of live nodes that got each message."""
     swarms = [settled(COUNT, seed, config) for seed in SEEDS]
     lines = []
@@ -37,7 +37,7 @@ def after_deaths(config: GossipConfig) -> list[Line]:
     return lines
 
 
-def after_partition(config: GossipConfig) -> Line:
+def after_partition(config: GossipCoreConfig) -> Line:
     """Return the same for two halves that can reach each other again."""
     runs = [partition(*SPLIT, seed, config, limit_s=SPLIT_SHOWN_S).delivery for seed in SEEDS]
     times = [float(second) for second in range(int(SPLIT_SHOWN_S) + 1)]

@@ -13,7 +13,7 @@ import time
 from functools import partial
 from statistics import mean
 
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipConfig
+from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipCoreConfig
 from sim.gossip_costs import cpu_per_message_us, ihave_flood
 from sim.gossip_scenarios import churn, join_flood, kill, partition, settled
 from sim.gossip_sim import UPSTREAM_SEEDS, run_scenario
@@ -32,7 +32,7 @@ RUST = {
 }
 # The same code with other random numbers, all four seeds: mean number of neighbors after bootstrap.
 RUST_ACTIVE = {20: 4.35, 100: 4.28, 1000: 4.21}
-POLICIES = {"upstream's": UPSTREAM, "ours": GossipConfig()}
+POLICIES = {"upstream's": UPSTREAM, "ours": GossipCoreConfig()}
 MAX_COMPARED_NODES = 1_000
 # iroh-gossip's state machines after killing a share of 1,000 nodes: delivery of single messages at 0, 1, 2, 4
 # and 30 s.
@@ -50,9 +50,9 @@ MAX_BURST_NODES = 200  # every node sends, so the deliveries per round grow with
 BURST_ROUNDS = 5
 
 
-def policies(count: int) -> dict[str, GossipConfig]:
+def policies(count: int) -> dict[str, GossipCoreConfig]:
     """Return the policies that can be simulated with this many nodes."""
-    return POLICIES if count <= MAX_COMPARED_NODES else {"ours": GossipConfig()}
+    return POLICIES if count <= MAX_COMPARED_NODES else {"ours": GossipCoreConfig()}
 
 
 def scenarios(nodes: list[int]) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from statistics import mean
 
 from gossip_script import TOPIC
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipConfig
+from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import Delivered, Received
 from kukuri_sidecar.wire.gossip_messages import Join, Neighbor, Priority
 from sim.gossip_sim import GossipSim, SimNode
@@ -61,7 +61,9 @@ class Failure:
     mean_active: float
 
 
-def settled(count: int, seed: int, config: GossipConfig | None = None, quiet_s: float = QUIET_S) -> GossipSim:
+def settled(
+    count: int, seed: int, config: GossipCoreConfig | None = None, quiet_s: float = QUIET_S
+) -> GossipSim:
     """Return a swarm that has run without traffic for a while."""
     sim = GossipSim(count, seed, config)
     sim.bootstrap()
@@ -94,7 +96,7 @@ def kill(
     )
 
 
-def first_neighbors_die(seed: int, config: GossipConfig | None = None) -> float:
+def first_neighbors_die(seed: int, config: GossipCoreConfig | None = None) -> float:
     """Let five plain nodes and five sidecars join one after another, then kill the first and two more.
 
     Returns the worst delivery of messages sent 35 s later, when all deaths have been noticed.
@@ -132,13 +134,13 @@ def partition(
     count: int,
     split_s: float,
     seed: int,
-    config: GossipConfig | None = None,
+    config: GossipCoreConfig | None = None,
     *,
     limit_s: float = 300.0,
     every_s: float = 1.0,
     split_every_s: float = 10.0,
     plain: float = 0.0,
-    plain_config: GossipConfig | None = None,
+    plain_config: GossipCoreConfig | None = None,
 ) -> Healing:
     """Split a swarm in halves for ``split_s``, reconnect them, publish until all peers receive a message.
 
@@ -196,7 +198,7 @@ class Churn:
 
 
 def churn(
-    count: int, per_minute: float, minutes: float, seed: int, config: GossipConfig | None = None
+    count: int, per_minute: float, minutes: float, seed: int, config: GossipCoreConfig | None = None
 ) -> Churn:
     """Crash and add peers at a steady rate; only QUIC's idle timeout reveals the deaths."""
     sim = GossipSim(count, seed, config)
@@ -256,7 +258,7 @@ class Flood:
 
 
 def join_flood(
-    count: int, strangers: int, seconds: float, seed: int, config: GossipConfig | None = None
+    count: int, strangers: int, seconds: float, seed: int, config: GossipCoreConfig | None = None
 ) -> Flood:
     """Let ``strangers`` that forward nothing join one honest peer, twenty a second, each repeatedly."""
     sim = GossipSim(count + strangers, seed, config)

@@ -15,7 +15,7 @@ from random import Random
 from statistics import mean
 
 from gossip_script import TOPIC, message_id, peer_id
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     ClosePeer,
@@ -67,7 +67,7 @@ class GossipSim:
         self,
         count: int,
         seed: int,
-        config: GossipConfig | None = None,
+        config: GossipCoreConfig | None = None,
         links: LinkConfig | None = None,
         *,
         are_sidecars: bool = False,
@@ -76,7 +76,7 @@ class GossipSim:
         self.rng = Random(seed)
         self.kernel = Kernel()
         self.links = Links(links or LinkConfig(), Random(self.rng.getrandbits(64)))
-        self.config = config or GossipConfig()
+        self.config = config or GossipCoreConfig()
         self._are_sidecars = are_sidecars
         self.nodes: list[SimNode] = []
         self._number: dict[EndpointId, int] = {}
@@ -91,7 +91,7 @@ class GossipSim:
 
     # --- construction ---------------------------------------------------------------------------------------
 
-    def add_node(self, config: GossipConfig | None = None) -> SimNode:
+    def add_node(self, config: GossipCoreConfig | None = None) -> SimNode:
         """Add a peer that has joined no topic yet."""
         number = len(self.nodes)
         core = GossipCore(
@@ -323,7 +323,7 @@ def run_scenario(
     scenario: str,
     count: int,
     seed: int,
-    config: GossipConfig | None = None,
+    config: GossipCoreConfig | None = None,
     rounds: int = 30,
     links: LinkConfig | None = None,
 ) -> tuple[GossipSim, Figures]:

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import NodeContext, Signal
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.info import TopicInfo
+from kukuri_sidecar.node.topics.info import TopicStatus
 from kukuri_sidecar.node.topics.topics import JoinRequest, Topics
 from kukuri_sidecar.proto.gossip.events import Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
@@ -110,7 +110,7 @@ class Node:
         return [message.payload_b64 for message in self.messages]
 
     @property
-    def info(self) -> TopicInfo:
+    def info(self) -> TopicStatus:
         (info,) = self.topics.list([TOPIC])
         return info
 

@@ -24,7 +24,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     IHave,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Prune,
     Shuffle,
@@ -51,8 +51,8 @@ def from_json(m: dict[str, Any]) -> GossipMessage:
     def data(value: str | None) -> bytes | None:
         return None if value is None else bytes.fromhex(value)
 
-    def peer(value: dict[str, Any]) -> PeerInfo:
-        return PeerInfo(EndpointId.from_hex(value["id"]), data(value["data"]))
+    def peer(value: dict[str, Any]) -> PeerWithData:
+        return PeerWithData(EndpointId.from_hex(value["id"]), data(value["data"]))
 
     match m["kind"]:
         case "join":

@@ -19,17 +19,17 @@ from kukuri_sidecar.wire.krpc import (
     MAX_TID_BYTES,
     MAX_TOKEN_BYTES,
     VERSION,
-    AnnouncePeer,
+    AnnouncePeerQuery,
     BadQuery,
     Error,
     ErrorCode,
-    FindNode,
+    FindNodeQuery,
     Get,
-    GetPeers,
+    GetPeersQuery,
     Message,
     Ping,
-    PutImmutable,
-    PutMutable,
+    PutImmutableQuery,
+    PutMutableQuery,
     Query,
     Response,
     SampleInfohashes,
@@ -55,9 +55,9 @@ ITEM = Target.from_hex(load("mainline")["pkarr"]["target"])
 HELLO = Target.from_hex("e5f96f6f38320f0f33959cb4d3d656452117aadb")
 
 QUERIES = {
-    "find_node query, both families": FindNode(ITEM, Want.NODES | Want.NODES6),
-    "get_peers query": GetPeers(ITEM),
-    "announce_peer query": AnnouncePeer(ITEM, 4433, False, b"tokentok"),
+    "find_node query, both families": FindNodeQuery(ITEM, Want.NODES | Want.NODES6),
+    "get_peers query": GetPeersQuery(ITEM),
+    "announce_peer query": AnnouncePeerQuery(ITEM, 4433, False, b"tokentok"),
     "get query, mutable, nothing known (seq 0)": Get(ITEM, 0),
     "get query, immutable": Get(HELLO),
     "sample_infohashes query": SampleInfohashes(ITEM),
@@ -78,15 +78,15 @@ def without_put_target(data: bytes) -> bytes:
 @pytest.mark.parametrize(
     "args",
     [
-        PutMutable(
+        PutMutableQuery(
             MutableItem(EndpointId(bytes(32)), 1, bencode.Encoded(b"1:v"), bytes(64), b"salt"), b"token"
         ),
-        PutImmutable(bencode.Encoded(b"1:v"), b"token"),
+        PutImmutableQuery(bencode.Encoded(b"1:v"), b"token"),
     ],
 )
-def test_a_put_names_its_target(args: PutMutable | PutImmutable) -> None:
+def test_a_put_names_its_target(args: PutMutableQuery | PutImmutableQuery) -> None:
     """Rust nodes (mainline 7.0.0 src/common/messages/internal.rs) drop a put without `target`."""
-    target = args.item.target if isinstance(args, PutMutable) else immutable_target(args.value)
+    target = args.item.target if isinstance(args, PutMutableQuery) else immutable_target(args.value)
     assert b"6:target20:" + target in encode(Query(b"tid1", DhtNodeId(bytes(20)), args))
 
 
@@ -145,7 +145,7 @@ def test_the_largest_put_fits_an_ethernet_frame() -> None:
     """BEP 44 allows 1,000 bytes of value; IPv6 and UDP headers leave 1,452 of 1,500 bytes."""
     value = bencode.Encoded(bencode.encode(bytes(996)))
     item = sign_item(SecretKey(bytes(32)), value, MAX_SEQ, bytes(MAX_SALT_BYTES))
-    put = PutMutable(item, bytes(MAX_TOKEN_BYTES), MAX_SEQ)
+    put = PutMutableQuery(item, bytes(MAX_TOKEN_BYTES), MAX_SEQ)
     data = encode(Query(b"abcd", DhtNodeId(bytes(20)), put, read_only=True))
     assert len(data) == 1_416
     assert decode(data) == Query(b"abcd", DhtNodeId(bytes(20)), put, read_only=True, version=VERSION)
@@ -154,16 +154,16 @@ def test_the_largest_put_fits_an_ethernet_frame() -> None:
 def test_fields_of_puts() -> None:
     mutable = own("put query, mutable with salt")
     assert isinstance(mutable, Query)
-    assert isinstance(mutable.args, PutMutable)
+    assert isinstance(mutable.args, PutMutableQuery)
     assert (mutable.args.item.salt, mutable.args.cas) == (b"foobar", None)
     assert mutable.args.item.is_genuine()
     cas = own("put query, mutable with cas")
     assert isinstance(cas, Query)
-    assert isinstance(cas.args, PutMutable)
+    assert isinstance(cas.args, PutMutableQuery)
     assert cas.args.cas == 1_789_999_999_999_999
     immutable = own("put query, immutable")
     assert isinstance(immutable, Query)
-    assert immutable.args == PutImmutable(bencode.Encoded(b"12:Hello World!"), b"tokentok")
+    assert immutable.args == PutImmutableQuery(bencode.Encoded(b"12:Hello World!"), b"tokentok")
 
 
 @pytest.mark.parametrize("vector", mainline("krpc_captured"))
@@ -249,14 +249,14 @@ def test_versions_and_addresses_of_any_form() -> None:
 
 def test_want_strings_that_nobody_knows_are_ignored() -> None:
     asked = query(b"find_node", {b"target": ITEM, b"want": [b"n4", b"n8", 6]})
-    assert asked == Query(T1, CLIENT, FindNode(ITEM, Want.NODES), version=None)
+    assert asked == Query(T1, CLIENT, FindNodeQuery(ITEM, Want.NODES), version=None)
     assert query(b"find_node", {b"target": ITEM, b"want": b"n4"}) == Query(
-        T1, CLIENT, FindNode(ITEM), version=None
+        T1, CLIENT, FindNodeQuery(ITEM), version=None
     )
 
 
 def test_a_method_we_do_not_know_asks_for_nodes_if_it_has_a_target() -> None:
-    expected = Query(T1, CLIENT, FindNode(ITEM), version=None)
+    expected = Query(T1, CLIENT, FindNodeQuery(ITEM), version=None)
     assert query(b"get_signed_peers", {b"info_hash": ITEM}) == expected
     assert query(b"vote", {b"target": ITEM}) == expected
     assert query(b"vote", {}) == BadQuery(T1, ErrorCode.METHOD_UNKNOWN, "method unknown")
@@ -265,7 +265,7 @@ def test_a_method_we_do_not_know_asks_for_nodes_if_it_has_a_target() -> None:
 def test_an_announce_may_leave_the_port_out_when_it_is_implied() -> None:
     args = {b"info_hash": ITEM, b"token": b"t"}
     assert query(b"announce_peer", args | {b"implied_port": 1}) == Query(
-        T1, CLIENT, AnnouncePeer(ITEM, None, True, b"t"), version=None
+        T1, CLIENT, AnnouncePeerQuery(ITEM, None, True, b"t"), version=None
     )
     for port in (0, 65_536, -1, b"80"):
         refused = query(b"announce_peer", args | {b"port": port})

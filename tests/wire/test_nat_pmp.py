@@ -21,8 +21,8 @@ def test_requests_are_laid_out_as_the_rfc_says() -> None:
 def test_what_a_router_answers() -> None:
     """tests/vectors/PROVENANCE.md names the router."""
     assert nat_pmp.decode_response(ANSWERS["address"]) == nat_pmp.ExternalAddress("45.9.9.1")
-    assert nat_pmp.decode_response(ANSWERS["mapped"]) == nat_pmp.Mapping(40_002, 40_002, 600)
-    assert nat_pmp.decode_response(ANSWERS["removed"]) == nat_pmp.Mapping(40_002, 0, 0)
+    assert nat_pmp.decode_response(ANSWERS["mapped"]) == nat_pmp.NatPmpMapping(40_002, 40_002, 600)
+    assert nat_pmp.decode_response(ANSWERS["removed"]) == nat_pmp.NatPmpMapping(40_002, 0, 0)
 
 
 def test_refusals_need_no_body() -> None:

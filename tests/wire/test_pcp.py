@@ -25,7 +25,7 @@ def test_a_request_is_laid_out_as_the_rfc_says() -> None:
 def test_what_a_router_answers() -> None:
     """tests/vectors/PROVENANCE.md names the router."""
     external = SocketAddr("45.9.9.1", 40_000)
-    assert pcp.decode_response(ANSWERS["mapped"]) == pcp.Mapping(0, 600, NONCE, 40_000, external)
+    assert pcp.decode_response(ANSWERS["mapped"]) == pcp.PcpMapping(0, 600, NONCE, 40_000, external)
     assert pcp.decode_response(ANSWERS["longer than it gives"]).lifetime_s == 600
     assert pcp.decode_response(ANSWERS["address mismatch"]).result == 12  # section 7.4: ADDRESS_MISMATCH
     removed = pcp.decode_response(ANSWERS["removed"])

@@ -47,7 +47,7 @@ def meaning(inputs: Any) -> wire.Frame:
         case 10:
             return wire.RelayPong(data)
         case 11:
-            return wire.Health(inputs["text"])
+            return wire.RelayHealth(inputs["text"])
         case 12:
             return wire.Restarting(inputs["reconnect_in_ms"], inputs["try_for_ms"])
     return wire.Status(inputs["status"])

@@ -23,7 +23,7 @@ def test_a_real_router() -> None:
     """tests/vectors/PROVENANCE.md names the router."""
     assert upnp.decode_search_answer(ANSWER, ROUTER) == LOCATION
     (found,) = upnp.decode_description(TEXTS["description"], LOCATION)
-    assert found == upnp.Service(SERVICE, f"http://{ROUTER}:5000/ctl/IPConn")
+    assert found == upnp.UpnpService(SERVICE, f"http://{ROUTER}:5000/ctl/IPConn")
     assert upnp.decode_host(TEXTS["external address"]) == "45.9.9.1"
 
 

@@ -32,7 +32,7 @@ _MAIN_TABLE, _UNICAST = 254, 1
 _RTA_INTERFACE, _RTA_GATEWAY, _RTA_METRIC = 4, 5, 6
 
 
-class Change(StrEnum):
+class SystemChange(StrEnum):
     """What has changed."""
 
     ADDRESSES = "addresses"  # possibly: the receiver has to compare them
@@ -40,7 +40,7 @@ class Change(StrEnum):
     SLEPT = "slept"
 
 
-async def watch(changed: Callable[[Change], None], wall_ms: WallMs) -> None:
+async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> None:
     """Call ``changed`` whenever something may have changed, until cancelled."""
     kernel = _open_netlink()
     try:
@@ -53,7 +53,7 @@ async def watch(changed: Callable[[Change], None], wall_ms: WallMs) -> None:
             kernel.close()
 
 
-async def _tick(changed: Callable[[Change], None], wall_ms: WallMs, *, looks: bool) -> None:
+async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs, *, looks: bool) -> None:
     """Detect a suspend: the wall clock advanced by much more than we slept.
 
     With ``looks``, check the gateway too.
@@ -63,14 +63,14 @@ async def _tick(changed: Callable[[Change], None], wall_ms: WallMs, *, looks: bo
         await anyio.sleep(TICK_S)
         now = wall_ms()
         if now - before >= 1000 * (TICK_S + SLEPT_S):
-            changed(Change.SLEPT)
+            changed(SystemChange.SLEPT)
         elif looks:
             last, gateway = gateway, find_gateway()
-            changed(Change.ADDRESSES if gateway == last else Change.ROUTE)
+            changed(SystemChange.ADDRESSES if gateway == last else SystemChange.ROUTE)
         before = now
 
 
-async def _listen(kernel: socket.socket, changed: Callable[[Change], None]) -> None:
+async def _listen(kernel: socket.socket, changed: Callable[[SystemChange], None]) -> None:
     routes = DefaultRoutes()
     while True:
         await anyio.wait_readable(kernel)
@@ -78,18 +78,18 @@ async def _listen(kernel: socket.socket, changed: Callable[[Change], None]) -> N
         if changes:
             await anyio.sleep(SETTLE_S)
             changes |= _drain(kernel, routes)
-            changed(Change.ROUTE if Change.ROUTE in changes else Change.ADDRESSES)
+            changed(SystemChange.ROUTE if SystemChange.ROUTE in changes else SystemChange.ADDRESSES)
 
 
-def _drain(kernel: socket.socket, routes: DefaultRoutes) -> set[Change]:
-    changes: set[Change] = set()
+def _drain(kernel: socket.socket, routes: DefaultRoutes) -> set[SystemChange]:
+    changes: set[SystemChange] = set()
     for _ in range(_MAX_READS):
         try:
             changes |= routes.read(kernel.recv(_BUFFER_BYTES))
         except BlockingIOError:
             break
         except OSError:  # ENOBUFS: some messages were lost
-            changes.add(Change.ROUTE)
+            changes.add(SystemChange.ROUTE)
     return changes
 
 
@@ -119,16 +119,16 @@ class DefaultRoutes:
         self._gateways: dict[tuple[int, ...], bytes] = {}  # (family, interface, metric) -> gateway
         self._is_complete = False
 
-    def read(self, data: bytes) -> set[Change]:
+    def read(self, data: bytes) -> set[SystemChange]:
         """Process the data of one ``recv``; return what it changes."""
-        changes: set[Change] = set()
+        changes: set[SystemChange] = set()
         for type_, body in _messages(data):
             if type_ == _DONE:
                 self._is_complete = True
             elif type_ in (_NEW_ADDR, _DEL_ADDR):
-                changes.add(Change.ADDRESSES)
+                changes.add(SystemChange.ADDRESSES)
             elif type_ in (_NEW_ROUTE, _DEL_ROUTE) and self._differs(body, is_new=type_ == _NEW_ROUTE):
-                changes.add(Change.ROUTE)
+                changes.add(SystemChange.ROUTE)
         return changes
 
     def _differs(self, body: bytes, *, is_new: bool) -> bool:

@@ -16,8 +16,8 @@ from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.relay.client import (
     Answered,
+    DatagramsReceived,
     Effect,
-    Received,
     RelayClient,
     RelayEnded,
     Served,
@@ -166,7 +166,7 @@ class RelayLink:
             match effect:
                 case bytes():
                     answers.append(effect)
-                case Received():
+                case DatagramsReceived():
                     received += [(datagram, effect.peer) for datagram in effect.datagrams]
                 case Served():
                     self.latency_s = None

@@ -36,7 +36,7 @@ class RouterRefuses(Exception):
 class UpnpRouter:
     """A UPnP router that can map ports; create it by ``find``."""
 
-    def __init__(self, services: Sequence[upnp.Service], own_host: str) -> None:
+    def __init__(self, services: Sequence[upnp.UpnpService], own_host: str) -> None:
         self._services = services
         self._own_host = own_host
 
@@ -121,7 +121,7 @@ async def _search(own_host: str, gateway: str) -> str:
                 continue
 
 
-async def _call(service: upnp.Service, action: str, arguments: Mapping[str, str]) -> bytes:
+async def _call(service: upnp.UpnpService, action: str, arguments: Mapping[str, str]) -> bytes:
     """Call a SOAP action and return the response. Raises RouterRefuses."""
     headers = [
         ("Content-Type", 'text/xml; charset="utf-8"'),

@@ -92,7 +92,7 @@ class PortLease:
             return [pcp.encode_request(self._own_host, self._port, self._nonce, self._lease_s, wanted)]
         return [nat_pmp.ADDRESS_REQUEST, nat_pmp.encode_request(self._port, self._lease_s, wanted.port)]
 
-    def _take_pcp(self, mapping: pcp.Mapping, now: float) -> None:
+    def _take_pcp(self, mapping: pcp.PcpMapping, now: float) -> None:
         if mapping.nonce != self._nonce or mapping.internal_port != self._port:
             return
         if mapping.result or mapping.external is None:
@@ -106,7 +106,7 @@ class PortLease:
                 self._refuse(answer.result)
             case nat_pmp.ExternalAddress():
                 self._host = answer.host
-            case nat_pmp.Mapping() if answer.internal_port == self._port and self._host:
+            case nat_pmp.NatPmpMapping() if answer.internal_port == self._port and self._host:
                 self._take(SocketAddr(self._host, answer.external_port), answer.lifetime_s, now)
 
     def _take(self, external: SocketAddr, lifetime_s: int, now: float) -> None:

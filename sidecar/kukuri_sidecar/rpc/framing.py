@@ -20,14 +20,14 @@ _BLANK: Final = b" \t\r\n"
 _HEADER_END: Final = b"\r\n\r\n"
 
 
-class Fault(Enum):
+class FramingFault(Enum):
     """Returned in place of a frame that could not be read."""
 
     OVERSIZE = "a frame over the limit was skipped"
     BROKEN = "a header block names no length: no further frame can be found"
 
 
-Frame = bytes | Fault
+Frame = bytes | FramingFault
 
 
 class Framer:
@@ -107,13 +107,13 @@ class Framer:
                 self._buffer.clear()
             line = line.removesuffix(b"\r")
             if len(line) > self._limit:
-                out.append(Fault.OVERSIZE)
+                out.append(FramingFault.OVERSIZE)
             elif line.strip(_BLANK):
                 out.append(line)
         if rest and not self._skipping_line:
             self._buffer += rest
             if len(self._buffer) - self._buffer.endswith(b"\r") > self._limit:
-                out.append(Fault.OVERSIZE)
+                out.append(FramingFault.OVERSIZE)
                 self._skipping_line = True
                 self._buffer.clear()
         return out
@@ -143,7 +143,7 @@ class Framer:
             else:
                 return out
 
-    def _header(self) -> Fault | None:
+    def _header(self) -> FramingFault | None:
         """Read one header block if complete: sets ``_body_bytes``, or ``_skip_bytes`` and returns a fault."""
         self._skip_blank()
         end = self._buffer.find(_HEADER_END)
@@ -153,11 +153,11 @@ class Framer:
         if length is None:
             self._broken = True
             self._buffer.clear()
-            return Fault.BROKEN
+            return FramingFault.BROKEN
         del self._buffer[: end + len(_HEADER_END)]
         if length > self._limit:
             self._skip_bytes = length
-            return Fault.OVERSIZE
+            return FramingFault.OVERSIZE
         self._body_bytes = length
         return None
 

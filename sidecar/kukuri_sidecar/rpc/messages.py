@@ -11,7 +11,7 @@ from msgspec import Raw
 
 from kukuri_sidecar.errors import ParseError, SidecarError
 from kukuri_sidecar.rpc.call import Id
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Fault, Frame
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault
 
 MAX_DEPTH = 32
 MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # 64 bits, signed or not
@@ -24,8 +24,8 @@ _OFFSET = re.compile(r"\(byte (\d+)\)")
 
 def parse(frame: Frame) -> object:
     """Parse a frame. Raises ParseError with the byte offset of the error."""
-    if isinstance(frame, Fault):
-        raise ParseError(frame.value, offset=MAX_FRAME_BYTES if frame is Fault.OVERSIZE else 0)
+    if isinstance(frame, FramingFault):
+        raise ParseError(frame.value, offset=MAX_FRAME_BYTES if frame is FramingFault.OVERSIZE else 0)
     try:
         value: object = msgspec.json.decode(frame)
     except RecursionError:

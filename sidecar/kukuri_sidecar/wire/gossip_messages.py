@@ -51,7 +51,7 @@ class Priority(IntEnum):
     LOW = 1
 
 
-class PeerInfo(NamedTuple):
+class PeerWithData(NamedTuple):
     """A peer and its peer data (see ``peer_data``), None when unknown."""
 
     endpoint_id: EndpointId
@@ -67,7 +67,7 @@ class Join(NamedTuple):
 class ForwardJoin(NamedTuple):
     """``peer`` asks to join the topic. Forwarded until ``ttl`` is 0."""
 
-    peer: PeerInfo
+    peer: PeerWithData
     ttl: int
 
 
@@ -75,14 +75,14 @@ class Shuffle(NamedTuple):
     """A sample of ``origin``'s views, sent on a random walk of ``ttl`` hops."""
 
     origin: EndpointId
-    nodes: tuple[PeerInfo, ...]
+    nodes: tuple[PeerWithData, ...]
     ttl: int
 
 
 class ShuffleReply(NamedTuple):
     """A sample of the sender's views, sent directly to the origin of a Shuffle."""
 
-    nodes: tuple[PeerInfo, ...]
+    nodes: tuple[PeerWithData, ...]
 
 
 class Neighbor(NamedTuple):
@@ -379,10 +379,10 @@ def _read_disconnect(body: bytes) -> tuple[Disconnect, int]:
     return Disconnect(alive, respond), offset
 
 
-def _read_peer(body: bytes, offset: int) -> tuple[PeerInfo, int]:
+def _read_peer(body: bytes, offset: int) -> tuple[PeerWithData, int]:
     end = offset + ID_BYTES
     data, next_ = read_option_bytes(body, end)  # fails when the id is cut short
-    return PeerInfo(_new_id(EndpointId, body[offset:end]), data), next_
+    return PeerWithData(_new_id(EndpointId, body[offset:end]), data), next_
 
 
 _READERS: dict[tuple[int, int], Callable[[bytes], tuple[GossipMessage, int]]] = {
@@ -417,9 +417,9 @@ def _encode_membership(message: Join | ForwardJoin | Shuffle | ShuffleReply | Ne
             assert_never(message)
 
 
-def _encode_peers(peers: tuple[PeerInfo, ...]) -> bytes:
+def _encode_peers(peers: tuple[PeerWithData, ...]) -> bytes:
     return encode_varint(len(peers)) + b"".join(map(_encode_peer, peers))
 
 
-def _encode_peer(peer: PeerInfo) -> bytes:
+def _encode_peer(peer: PeerWithData) -> bytes:
     return peer.endpoint_id + encode_option_bytes(peer.data)

@@ -51,21 +51,21 @@ class Ping(NamedTuple):
     """Asks whether the node is alive."""
 
 
-class FindNode(NamedTuple):
+class FindNodeQuery(NamedTuple):
     """Asks for the nodes closest to ``target``. Unknown methods with a target are decoded as this one."""
 
     target: Target
     want: Want = Want.NOTHING
 
 
-class GetPeers(NamedTuple):
+class GetPeersQuery(NamedTuple):
     """Asks for the peers that announced ``info_hash``."""
 
     info_hash: Target
     want: Want = Want.NOTHING
 
 
-class AnnouncePeer(NamedTuple):
+class AnnouncePeerQuery(NamedTuple):
     """Announces the sender as a peer of ``info_hash``, at ``port`` or at its UDP port (``implied_port``).
 
     ``port`` may be None only with ``implied_port``. Our own queries always have it, because libtorrent
@@ -91,7 +91,7 @@ class Get(NamedTuple):
     token: bytes | None = None
 
 
-class PutMutable(NamedTuple):
+class PutMutableQuery(NamedTuple):
     """Asks to store ``item``; with ``cas``, only if the stored seq equals it."""
 
     item: MutableItem
@@ -99,7 +99,7 @@ class PutMutable(NamedTuple):
     cas: int | None = None
 
 
-class PutImmutable(NamedTuple):
+class PutImmutableQuery(NamedTuple):
     """Asks to store ``value`` under its hash."""
 
     value: Encoded
@@ -114,7 +114,14 @@ class SampleInfohashes(NamedTuple):
 
 
 Args: TypeAlias = (
-    Ping | FindNode | GetPeers | AnnouncePeer | Get | PutMutable | PutImmutable | SampleInfohashes
+    Ping
+    | FindNodeQuery
+    | GetPeersQuery
+    | AnnouncePeerQuery
+    | Get
+    | PutMutableQuery
+    | PutImmutableQuery
+    | SampleInfohashes
 )
 
 

@@ -24,18 +24,18 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES
 from kukuri_sidecar.wire.krpc import (
     MAX_TID_BYTES,
     MAX_TOKEN_BYTES,
-    AnnouncePeer,
+    AnnouncePeerQuery,
     Args,
     BadQuery,
     Error,
     ErrorCode,
-    FindNode,
+    FindNodeQuery,
     Get,
-    GetPeers,
+    GetPeersQuery,
     Message,
     Ping,
-    PutImmutable,
-    PutMutable,
+    PutImmutableQuery,
+    PutMutableQuery,
     Query,
     Response,
     SampleInfohashes,
@@ -99,9 +99,9 @@ def _parse_args(method: Value | None, args: _Dict) -> Args:
         case b"ping":
             return Ping()
         case b"find_node":
-            return FindNode(_target(args, b"target"), _parse_want(args))
+            return FindNodeQuery(_target(args, b"target"), _parse_want(args))
         case b"get_peers":
-            return GetPeers(_target(args, b"info_hash"), _parse_want(args))
+            return GetPeersQuery(_target(args, b"info_hash"), _parse_want(args))
         case b"announce_peer":
             return _announce(args)
         case b"get":
@@ -119,21 +119,21 @@ def _parse_args(method: Value | None, args: _Dict) -> Args:
     for key in (b"target", b"info_hash"):  # methods of other BEPs count as find_node, as in libtorrent
         target = args.get(key)
         if isinstance(target, bytes) and len(target) == DHT_ID_BYTES:
-            return FindNode(Target(target), _parse_want(args))
+            return FindNodeQuery(Target(target), _parse_want(args))
     raise _Refused(ErrorCode.METHOD_UNKNOWN, "method unknown")
 
 
-def _announce(args: _Dict) -> AnnouncePeer:
+def _announce(args: _Dict) -> AnnouncePeerQuery:
     implied, port = args.get(b"implied_port"), args.get(b"port")
     implied_port = isinstance(implied, int) and implied != 0
     if not isinstance(port, int) or not 0 < port <= MAX_PORT:
         if not implied_port:
             raise _Refused(ErrorCode.PROTOCOL, "invalid port")
         port = None
-    return AnnouncePeer(_target(args, b"info_hash"), port, implied_port, _parse_token(args))
+    return AnnouncePeerQuery(_target(args, b"info_hash"), port, implied_port, _parse_token(args))
 
 
-def _put(args: _Dict) -> PutMutable | PutImmutable:
+def _put(args: _Dict) -> PutMutableQuery | PutImmutableQuery:
     token = _parse_token(args)
     if b"v" not in args:
         raise _Refused(ErrorCode.PROTOCOL, "no v")
@@ -141,7 +141,7 @@ def _put(args: _Dict) -> PutMutable | PutImmutable:
     if len(value) > MAX_VALUE_BYTES:
         raise _Refused(ErrorCode.VALUE_TOO_BIG, "v too big")
     if b"k" not in args and b"sig" not in args:
-        return PutImmutable(value, token)
+        return PutImmutableQuery(value, token)
     salt, seq, cas = args.get(b"salt", b""), args.get(b"seq"), args.get(b"cas")
     if not isinstance(salt, bytes) or len(salt) > MAX_SALT_BYTES:
         raise _Refused(ErrorCode.SALT_TOO_BIG, "salt too big")
@@ -149,7 +149,7 @@ def _put(args: _Dict) -> PutMutable | PutImmutable:
         raise _Refused(ErrorCode.PROTOCOL, "invalid seq")
     key, signature = _exactly(args, b"k", ID_BYTES), _exactly(args, b"sig", SIGNATURE_BYTES)
     item = MutableItem(EndpointId(key), seq, value, signature, salt)
-    return PutMutable(item, token, cas if isinstance(cas, int) else None)
+    return PutMutableQuery(item, token, cas if isinstance(cas, int) else None)
 
 
 def _response(tid: bytes, message: _Dict) -> Response | Error:

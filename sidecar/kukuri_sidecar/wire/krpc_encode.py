@@ -8,15 +8,15 @@ from kukuri_sidecar.wire import bencode
 from kukuri_sidecar.wire.bencode import Encodable
 from kukuri_sidecar.wire.compact import encode_nodes, encode_peer
 from kukuri_sidecar.wire.krpc import (
-    AnnouncePeer,
+    AnnouncePeerQuery,
     Args,
     Error,
-    FindNode,
+    FindNodeQuery,
     Get,
-    GetPeers,
+    GetPeersQuery,
     Ping,
-    PutImmutable,
-    PutMutable,
+    PutImmutableQuery,
+    PutMutableQuery,
     Query,
     Response,
     SampleInfohashes,
@@ -52,11 +52,11 @@ def _args(args: Args) -> tuple[bytes, _Fields]:
     match args:
         case Ping():
             return b"ping", {}
-        case FindNode(target, want):
+        case FindNodeQuery(target, want):
             return b"find_node", {b"target": target, **_want(want)}
-        case GetPeers(info_hash, want):
+        case GetPeersQuery(info_hash, want):
             return b"get_peers", {b"info_hash": info_hash, **_want(want)}
-        case AnnouncePeer(info_hash, port, implied_port, token):
+        case AnnouncePeerQuery(info_hash, port, implied_port, token):
             announce: _Fields = {
                 b"info_hash": info_hash,
                 b"implied_port": int(implied_port),
@@ -68,7 +68,7 @@ def _args(args: Args) -> tuple[bytes, _Fields]:
             if seq is not None:
                 get[b"seq"] = seq
             return b"get", get | ({} if token_or_none is None else {b"token": token_or_none})
-        case PutMutable(item, token, cas):
+        case PutMutableQuery(item, token, cas):
             put: _Fields = {
                 b"k": item.public_key,
                 b"seq": item.seq,
@@ -80,7 +80,7 @@ def _args(args: Args) -> tuple[bytes, _Fields]:
             if item.salt:  # bittorrent-dht fails on an empty one
                 put[b"salt"] = item.salt
             return b"put", put | ({} if cas is None else {b"cas": cas})
-        case PutImmutable(value, token):
+        case PutImmutableQuery(value, token):
             return b"put", {b"target": immutable_target(value), b"token": token, b"v": value}
         case SampleInfohashes(target, want):
             return b"sample_infohashes", {b"target": target, **_want(want)}

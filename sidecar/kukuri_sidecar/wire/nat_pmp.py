@@ -32,7 +32,7 @@ class ExternalAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class Mapping:
+class NatPmpMapping:
     """The router forwards UDP from ``external_port`` to ``internal_port``."""
 
     internal_port: int
@@ -40,7 +40,7 @@ class Mapping:
     lifetime_s: int
 
 
-Response = Refusal | ExternalAddress | Mapping
+Response = Refusal | ExternalAddress | NatPmpMapping
 
 
 def encode_request(port: int, lifetime_s: int, wanted_port: int) -> bytes:
@@ -65,5 +65,5 @@ def decode_response(data: bytes) -> Response:
         host = ipaddress.IPv4Address(body)
         return ExternalAddress(str(host) if int(host) else None)
     if opcode == _MAP_UDP | _IS_RESPONSE and len(body) == _MAPPED.size:
-        return Mapping(*_MAPPED.unpack(body))
+        return NatPmpMapping(*_MAPPED.unpack(body))
     raise DecodeError("nat-pmp", 1, "opcode or size")

@@ -22,7 +22,7 @@ _MAP = struct.Struct("!12sB3xHH16s")  # nonce, protocol, internal port, external
 
 
 @dataclass(frozen=True, slots=True)
-class Mapping:
+class PcpMapping:
     """The router's answer. If ``result`` is not 0 (RFC 6887 section 7.4), the other fields are invalid."""
 
     result: int
@@ -42,7 +42,7 @@ def encode_request(own_host: str, port: int, nonce: bytes, lifetime_s: int, want
     return header + _MAP.pack(nonce, UDP, port, wanted.port, _packed(wanted.host))
 
 
-def decode_response(data: bytes) -> Mapping:
+def decode_response(data: bytes) -> PcpMapping:
     """Parse an answer to a MAP; options after it are ignored. Raises DecodeError("pcp")."""
     if len(data) < _RESPONSE.size + _MAP.size or len(data) > MAX_BYTES or len(data) % 4:
         raise DecodeError("pcp", len(data), "size")
@@ -56,7 +56,7 @@ def decode_response(data: bytes) -> Mapping:
         raise DecodeError("pcp", _RESPONSE.size + NONCE_BYTES, "protocol")
     host = ipaddress.IPv6Address(packed).ipv4_mapped
     external = SocketAddr(str(host), port) if host and int(host) and port else None
-    return Mapping(result, lifetime_s, nonce, internal_port, external)
+    return PcpMapping(result, lifetime_s, nonce, internal_port, external)
 
 
 def _packed(host: str) -> bytes:

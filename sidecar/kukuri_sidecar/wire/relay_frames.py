@@ -108,7 +108,7 @@ class RelayPong:
 
 
 @dataclass(frozen=True, slots=True)
-class Health:
+class RelayHealth:
     """A description of a problem; empty when it is solved."""
 
     problem: str
@@ -131,7 +131,7 @@ Frame = (
     | Gone
     | RelayPing
     | RelayPong
-    | Health
+    | RelayHealth
     | Restarting
     | Status
 )
@@ -229,7 +229,7 @@ def decode(frame: bytes) -> Frame:
         case FrameType.DENIED:
             return Denied(read_str(body, 0)[0])
         case FrameType.HEALTH:
-            return Health(body.decode(errors="replace"))
+            return RelayHealth(body.decode(errors="replace"))
         case FrameType.RESTARTING:
             _exactly(body, 8)
             return Restarting(int.from_bytes(body[:4], "big"), int.from_bytes(body[4:], "big"))

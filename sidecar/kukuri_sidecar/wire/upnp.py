@@ -27,7 +27,7 @@ _ENTITIES = {"amp": "&", "lt": "<", "gt": ">", "quot": '"', "apos": "'"}
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class UpnpService:
     """A service of a router that can map UDP ports."""
 
     type: str
@@ -60,7 +60,7 @@ def decode_search_answer(data: bytes, sender: str) -> str:
     raise DecodeError("ssdp", len(first), "no location at the sender")
 
 
-def decode_description(data: bytes, location: str) -> tuple[Service, ...]:
+def decode_description(data: bytes, location: str) -> tuple[UpnpService, ...]:
     """Return the services that can map ports. Raises DecodeError("upnp").
 
     Services on another host than the description itself are left out.
@@ -81,7 +81,7 @@ def decode_description(data: bytes, location: str) -> tuple[Service, ...]:
             case "/service" if _CONNECTION.fullmatch(type_):
                 found.append((type_, url))
     try:
-        services = [Service(type_, urljoin(base, url)) for type_, url in found[:MAX_SERVICES]]
+        services = [UpnpService(type_, urljoin(base, url)) for type_, url in found[:MAX_SERVICES]]
     except ValueError:
         services = []
     return tuple(service for service in services if _is_at(service.url, host))

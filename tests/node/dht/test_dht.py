@@ -13,7 +13,7 @@ from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.findings import Finding
 from kukuri_sidecar.node.servers.dht_server import LOCAL
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.events import (
     AnnouncePeer,
     Command,
@@ -30,7 +30,7 @@ from sim.dht_net import DhtNet, dht_net
 pytestmark = pytest.mark.anyio
 
 KEY = Target(b"k" * 20)
-CLIENT = DhtConfig(mode="client")
+CLIENT = DhtCoreConfig(mode="client")
 
 
 @pytest.fixture

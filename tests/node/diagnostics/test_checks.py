@@ -29,13 +29,13 @@ from kukuri_sidecar.node.diagnostics.findings import (
 )
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.info import TopicInfo
+from kukuri_sidecar.node.topics.info import TopicStatus
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
 
 FINE = Component(state="ok", since_ms=0, detail="fine", last_error=None)
 GOOD, SILENT = Reach.ANSWERED, Reach.SILENT
-ALONE = TopicInfo(
+ALONE = TopicStatus(
     topic_id=TopicId(bytes(32)),
     name="Demo",
     state=TopicState.ISOLATED,

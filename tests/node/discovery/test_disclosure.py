@@ -13,7 +13,7 @@ from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import DhtRecords
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.discovery.provider import Disclosure, Policy, disclosure_of, policy_of, select
-from kukuri_sidecar.node.discovery.publisher import Publisher, Publishing
+from kukuri_sidecar.node.discovery.publisher import Publishing, RecordPublisher
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_packet
 from kukuri_sidecar.wire.keys import SecretKey
@@ -31,8 +31,8 @@ def wall_ms() -> int:
     return 1_763_790_000_000 + round(anyio.current_time() * 1000)
 
 
-def publisher(dht: SimDht, rng: Random, policy: Policy = "auto") -> Publisher:
-    return Publisher(
+def publisher(dht: SimDht, rng: Random, policy: Policy = "auto") -> RecordPublisher:
+    return RecordPublisher(
         DhtRecords(cast("Dht", dht), OURS, Freshness(wall_ms), tuple, ttl_s=30, wall_ms=wall_ms),
         Publishing(policy, 3600),
         lambda policy: select(policy, LONG),

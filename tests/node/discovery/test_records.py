@@ -20,8 +20,8 @@ from kukuri_sidecar.node.discovery.publisher import (
     DEBOUNCE_MAX_S,
     DEBOUNCE_MIN_S,
     RETRY_MAX_S,
-    Publisher,
     Publishing,
+    RecordPublisher,
 )
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_packet, sign_endpoint_data
@@ -57,7 +57,7 @@ class World:
         self.records = DhtRecords(
             cast("Dht", self.dht), OURS, Freshness(wall_ms), lambda: self.addresses, ttl_s=30, wall_ms=wall_ms
         )
-        self.publisher = Publisher(
+        self.publisher = RecordPublisher(
             self.records,
             Publishing(policy, INTERVAL_S),
             lambda policy: select(policy, self.addresses),

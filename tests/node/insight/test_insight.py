@@ -27,7 +27,7 @@ from kukuri_sidecar.node.startup import NodeOptions
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest
-from kukuri_sidecar.proto.gossip.config import GossipConfig, ProbeConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, ProbeConfig
 from kukuri_sidecar.proto.gossip.events import PeersDiscovered, Send
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.bencode import encode
@@ -230,7 +230,7 @@ async def test_two_parts_of_a_topic_find_each_other(
     fields: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two pairs that do not know each other, until one node is told about the other pair."""
-    hasty = GossipConfig(probe=ProbeConfig(interval_s=0.2, min_age_s=0.1, quiet_neighbors=0))
+    hasty = GossipCoreConfig(probe=ProbeConfig(interval_s=0.2, min_age_s=0.1, quiet_neighbors=0))
     monkeypatch.setattr("kukuri_sidecar.node.topics.topics.gossip_config", lambda _: hasty)
     async with running() as a, running() as b, running() as c, running() as d:
         for one, other in ((a, b), (c, d)):

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.peers.opinions import (
     Opinion,
     Opinions,
 )
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.wire.ids import EndpointId
 from sim.nodes import TOPIC, World, simulated_world, until
 
@@ -50,7 +50,7 @@ def test_there_are_so_many_of_a_kind(opinion: Opinion, most: int, limit: str) ->
 
 
 def test_the_gossip_core_takes_as_many() -> None:
-    config = GossipConfig()
+    config = GossipCoreConfig()
     assert (config.max_blocked, config.max_pinned) == (MAX_BLOCKED, MAX_PINNED)
 
 

@@ -242,6 +242,7 @@ async def test_a_restart_and_a_wrong_clock_change_nothing_about_a_ban(rng: Rando
     assert not late.refuses(peer)  # type: ignore[arg-type]
 
 
+@pytest.mark.long
 async def test_the_most_that_a_host_may_publish_is_no_flood(world: World) -> None:
     """Another member publishes as much: no peer is blamed for traffic that the defaults allow."""
     nodes = await neighbours(world, 3)

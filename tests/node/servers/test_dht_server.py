@@ -15,7 +15,7 @@ from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.node.servers.dht_server import MAX_NODES, check_options
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
-from kukuri_sidecar.wire.krpc import Args, FindNode, Ping, Query, Response
+from kukuri_sidecar.wire.krpc import Args, FindNodeQuery, Ping, Query, Response
 from kukuri_sidecar.wire.krpc_decode import decode
 from kukuri_sidecar.wire.krpc_encode import encode
 from peers.dht_server import dht_server
@@ -61,6 +61,7 @@ async def test_it_binds_where_it_is_told() -> None:
 
 
 @pytest.mark.parametrize("how", ["stdin", "SIGTERM", "SIGINT"])
+@pytest.mark.alone
 async def test_it_ends_when_it_shall(how: str) -> None:
     async with dht_server("--nodes", "8") as dht:
         start = time.monotonic()
@@ -78,10 +79,11 @@ async def test_a_second_node_joins_the_first() -> None:
     async with dht_server() as first, dht_server("--bootstrap", *first.addresses) as second:
         answer = None
         while not answer or not answer.nodes:  # no event reports that it has joined
-            answer = ask(second.addresses[0], FindNode(Target(bytes(20))))
+            answer = ask(second.addresses[0], FindNodeQuery(Target(bytes(20))))
         assert [str(node.addr) for node in answer.nodes] == first.addresses
 
 
+@pytest.mark.alone
 async def test_a_network_is_connected_late_and_partly_dead() -> None:
     """Live nodes still return the dead ones, as in the real network."""
     async with dht_server("--nodes", "24", "--dead", "0.5", "--delay-ms", "100") as dht:
@@ -90,7 +92,7 @@ async def test_a_network_is_connected_late_and_partly_dead() -> None:
         seen = {
             node.addr
             for bits in range(16)
-            for answer in [ask(dht.addresses[0], FindNode(Target(bytes([bits << 4] * 20))))]
+            for answer in [ask(dht.addresses[0], FindNodeQuery(Target(bytes([bits << 4] * 20))))]
             if answer
             for node in answer.nodes or ()
         }

@@ -223,7 +223,7 @@ def test_the_nearest_that_sent_an_item_but_no_nodes_is_asked_for_them() -> None:
     for node in nodes[:2]:  # the lookup continues
         core.reply(node.addr, queries[node.addr], node.node_id, **item_fields())
     ((to, query),) = core.queries()
-    assert (to, query.args) == (nodes[0].addr, krpc.FindNode(ITEM.target, krpc.Want.NOTHING))
+    assert (to, query.args) == (nodes[0].addr, krpc.FindNodeQuery(ITEM.target, krpc.Want.NOTHING))
     core.reply(to, query, nodes[0].node_id, nodes=(info(9),))
     assert [to for to, _ in core.queries()] == [info(9).addr]
 
@@ -350,15 +350,15 @@ def test_an_announce_goes_to_the_eight_closest_and_past_those_that_are_too_close
     core.engine._client.size.observe(Target(bytes(20)), [i * (1 << 160) // nodes for i in range(1, 9)])
     core.do(AnnouncePeer(ID, HERE, 4433))
     while True:
-        asked = core.queries(krpc.GetPeers)
+        asked = core.queries(krpc.GetPeersQuery)
         if not asked:
             break
         for to, query in asked:
             core.reply(
                 to, query, next(c.info.node_id for c in core.engine.table if c.info.addr == to), token=b"t"
             )
-    writes = core.queries(krpc.AnnouncePeer)
-    assert [query.args for _, query in writes] == [krpc.AnnouncePeer(HERE, 4433, True, b"t")] * copies
+    writes = core.queries(krpc.AnnouncePeerQuery)
+    assert [query.args for _, query in writes] == [krpc.AnnouncePeerQuery(HERE, 4433, True, b"t")] * copies
     assert {to for to, _ in writes} == {info(i).addr for i in range(1, copies + 1)}
 
 
@@ -376,7 +376,7 @@ def writes_of(core: Wired) -> list[tuple[object, Query]]:
         for to, query in asked:
             node = next(c.info.node_id for c in core.engine.table if c.info.addr == to)
             core.reply(to, query, node, token=b"t", seq=7)
-    return list(core.queries(krpc.PutMutable))
+    return list(core.queries(krpc.PutMutableQuery))
 
 
 @pytest.mark.parametrize(
@@ -391,7 +391,7 @@ def test_refusals_are_reported(code: int, outcome: WriteOutcome) -> None:
     core = knowing(3)
     core.do(PutMutable(ID, ITEM, cas=3))
     for to, query in writes_of(core):
-        assert isinstance(query.args, krpc.PutMutable)
+        assert isinstance(query.args, krpc.PutMutableQuery)
         assert query.args.cas == 3
         core.receive(to, Error(query.tid, code, "no"))  # type: ignore[arg-type]
     report = finished(core).report
@@ -406,7 +406,7 @@ def test_a_lost_write_is_repeated() -> None:
     core.do(PutMutable(ID, ITEM))
     assert len(writes_of(core)) == 1
     core.run(1.5)
-    again = core.queries(krpc.PutMutable)
+    again = core.queries(krpc.PutMutableQuery)
     assert len(again) == 2
     core.reply(again[-1][0], again[-1][1], node_id_of(1))
     report = finished(core).report
@@ -434,7 +434,7 @@ def test_before_a_write_a_slow_node_is_asked_once_more_and_nobody_waits_for_it()
     assert core.queries() == []
     core.reply(to, second, node_id_of(1), token=b"t")
     core.reply(to, first, node_id_of(1), token=b"t")
-    assert len(core.queries(krpc.PutMutable)) == 1
+    assert len(core.queries(krpc.PutMutableQuery)) == 1
     core = knowing(1)
     core.do(GetMutable(ID, KEY))
     core.queries()
@@ -450,11 +450,11 @@ def test_who_answers_late_but_is_nearer_stores_too() -> None:
     for i in by_distance[1:]:
         core.reply(info(i).addr, asked[info(i).addr], node_id_of(i), token=b"t")
     core.run(0.45)
-    assert len(core.queries(krpc.PutMutable)) >= 2
+    assert len(core.queries(krpc.PutMutableQuery)) >= 2
     core.reply(
         info(by_distance[0]).addr, asked[info(by_distance[0]).addr], node_id_of(by_distance[0]), token=b"t"
     )
-    assert [to for to, _ in core.queries(krpc.PutMutable)] == [info(by_distance[0]).addr]
+    assert [to for to, _ in core.queries(krpc.PutMutableQuery)] == [info(by_distance[0]).addr]
 
 
 # --- limits -------------------------------------------------------------------------------------------------

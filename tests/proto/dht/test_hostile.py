@@ -24,14 +24,14 @@ from vector_files import load
 LARGE = sign_item(SECRET, Encoded(bencode.encode(bytes(900))), 5)
 QUERY_OF_EVERY_KIND = [
     krpc.Ping(),
-    krpc.FindNode(LARGE.target),
-    krpc.GetPeers(LARGE.target),
+    krpc.FindNodeQuery(LARGE.target),
+    krpc.GetPeersQuery(LARGE.target),
     krpc.Get(LARGE.target, 0),
     krpc.Get(LARGE.target),
     krpc.SampleInfohashes(LARGE.target),
-    krpc.AnnouncePeer(LARGE.target, 1, True, b"forged"),
-    krpc.PutMutable(LARGE, b"forged"),
-    krpc.PutImmutable(HELLO, b"forged"),
+    krpc.AnnouncePeerQuery(LARGE.target, 1, True, b"forged"),
+    krpc.PutMutableQuery(LARGE, b"forged"),
+    krpc.PutImmutableQuery(HELLO, b"forged"),
 ]
 FLOOD_S = 300.0
 EVERY_S = 0.02

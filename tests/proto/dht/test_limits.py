@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dht_kit import addr
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.limits import (
     LONG_S,
     MAX_BLOCKED,
@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.dht.limits import (
     ServeLimits,
 )
 
-CONFIG = DhtConfig()
+CONFIG = DhtCoreConfig()
 HOST = "203.0.113.5"
 
 
@@ -83,7 +83,7 @@ def test_hosts_are_bounded(over: int) -> None:
 def test_new_limits_hold_at_once() -> None:
     limits = SendLimits(CONFIG)
     limits.count_query(HOST, 0.0)
-    limits.configure(DhtConfig(host_per_s=1))
+    limits.configure(DhtCoreConfig(host_per_s=1))
     assert limits.query_at(HOST, 0.5) == 1.0
 
 
@@ -119,7 +119,7 @@ def test_sources_are_bounded(over: int) -> None:
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_blocks_are_bounded(over: int) -> None:
-    limits = ServeLimits(DhtConfig(host_queries_per_10_s=0))
+    limits = ServeLimits(DhtCoreConfig(host_queries_per_10_s=0))
     for i in range(MAX_BLOCKED + over):
         limits.take_query(addr(i).host, 10.0 * (i // 1_000))
     assert limits.fill()[1] == MAX_BLOCKED + min(over, 0)

@@ -13,7 +13,7 @@ from kukuri_sidecar.proto.dht.lookup import (
     Candidate,
     Goal,
     Lookup,
-    State,
+    QueryState,
 )
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
@@ -82,7 +82,7 @@ def test_a_slow_one_does_not_count_and_its_late_answer_does() -> None:
     lookup.slowed(asked[0])
     assert keys_of(ask(lookup, alpha=2)) == [3]
     answer(lookup, asked[0])
-    assert asked[0].state is State.ANSWERED
+    assert asked[0].state is QueryState.ANSWERED
     assert lookup.closest(5) == [asked[0]]
 
 
@@ -107,7 +107,7 @@ def test_slow_ones_do_not_block_the_end() -> None:
     (three,) = ask(lookup, alpha=2)[:1]
     assert three.distance == 3
     answer(lookup, three)
-    for candidate in [c for c in lookup._order if c.state is State.ASKED]:
+    for candidate in [c for c in lookup._order if c.state is QueryState.ASKED]:
         assert candidate.distance > 3
     ask(lookup, alpha=2)
     assert lookup.is_done

@@ -13,7 +13,7 @@ import dht_strategies as ds
 from dht_kit import HELLO, OWN, SECRET, Wired, addr, info, key
 from kukuri_sidecar.proto.core import Core
 from kukuri_sidecar.proto.dht.client import MAX_SILENT
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of, node_id_of, shared_bits
 from kukuri_sidecar.proto.dht.engine import MAX_LOOKS
 from kukuri_sidecar.proto.dht.events import (
@@ -28,10 +28,10 @@ from kukuri_sidecar.proto.dht.events import (
     GetImmutable,
     GetMutable,
     GetPeers,
+    InterfacesChanged,
     LookupFinished,
     LookupId,
     ModeChanged,
-    NetworkChanged,
     NodeIdChanged,
     OtherFamilyHeard,
     Policy,
@@ -76,7 +76,7 @@ def test_the_first_thing_is_a_walk_home_through_saved_and_bootstrap_nodes() -> N
     core.run(0.0)
     asked = core.queries()
     assert {to for to, _ in asked} == {addr(900), info(3).addr}
-    expected = krpc.FindNode(Target(OWN), Want.NODES | Want.NODES6)
+    expected = krpc.FindNodeQuery(Target(OWN), Want.NODES | Want.NODES6)
     assert [query.args for _, query in asked] == [expected] * 2
 
 
@@ -91,8 +91,8 @@ def test_a_new_node_fills_its_far_buckets_next() -> None:
     targets: dict[Target, None] = {}
     for _ in range(60):
         core.run(0.5)
-        for _, query in core.queries(krpc.FindNode):
-            assert isinstance(query.args, krpc.FindNode)
+        for _, query in core.queries(krpc.FindNodeQuery):
+            assert isinstance(query.args, krpc.FindNodeQuery)
             targets[query.args.target] = None
     assert [shared_bits(key_of(target), key_of(OWN)) for target in list(targets)[:WARM_WALKS]] == [0, 1, 2]
     assert core.told(LookupFinished) == []  # internal lookups cause no events
@@ -243,7 +243,7 @@ def test_our_address_is_voted_and_our_id_follows() -> None:
     assert core.core.status(0.0).node_id == changed.node_id
     assert len(core.engine.table) == 3  # the contacts are kept
     core.run(0.0)
-    assert core.queries(krpc.FindNode)  # it looks up its new neighbors
+    assert core.queries(krpc.FindNodeQuery)  # it looks up its new neighbors
     hear_ip(core, US, range(3, 6))
     assert core.told(NodeIdChanged) == core.told(PublicAddressVoted) == []
 
@@ -283,9 +283,9 @@ def test_another_network_voids_what_was_learnt() -> None:
     core = Wired(mode="server").quiet().know(info(1))
     core.do(GetPeers(LookupId(1), Target(bytes(20))))
     core.queries()
-    core.do(NetworkChanged())
+    core.do(InterfacesChanged())
     core.run(0.0)
-    assert core.queries(krpc.FindNode)  # a lookup of our own id
+    assert core.queries(krpc.FindNodeQuery)  # a lookup of our own id
     assert len(core.engine.table) == 1  # the contacts are kept
     assert core.told(ModeChanged) == []
 
@@ -294,7 +294,7 @@ def test_everything_can_be_set_while_it_runs() -> None:
     core = Wired(mode="client").quiet().know(*(info(i) for i in range(1, 30)))
     core.ask(addr(500), node_id_of(77), krpc.Ping())
     assert core.sent == []
-    core.do(Reconfigure(DhtConfig(mode="server", alpha=3, max_items=1)))
+    core.do(Reconfigure(DhtCoreConfig(mode="server", alpha=3, max_items=1)))
     assert core.told(ModeChanged) == [ModeChanged(True)]
     core.ask(addr(500), node_id_of(77), krpc.Ping(), read_only=True)
     assert len(core.answers()) == 1
@@ -344,15 +344,15 @@ controls = st.one_of(
     st.builds(Cancel, lookup_ids),
     st.builds(AddNodes, st.lists(senders, max_size=3).map(tuple), st.booleans()),
     st.builds(PublicAddressSeen, st.sampled_from([US, addr(1), SocketAddr("10.0.0.1", 5)])),
-    st.just(NetworkChanged()),
+    st.just(InterfacesChanged()),
     st.just(ProbeConnectivity()),
     st.builds(
         Reconfigure,
         st.sampled_from(
             [
-                DhtConfig(mode="server"),
-                DhtConfig(mode="client", alpha=2),
-                DhtConfig(max_items=0, max_in_flight=3),
+                DhtCoreConfig(mode="server"),
+                DhtCoreConfig(mode="client", alpha=2),
+                DhtCoreConfig(max_items=0, max_in_flight=3),
             ]
         ),
     ),
@@ -381,7 +381,7 @@ class Player:
         self.core = DhtCore(
             is_v6=False,
             rng=Random(seed),
-            config=DhtConfig(mode="server"),
+            config=DhtCoreConfig(mode="server"),
             bootstrap=[node.addr for node in NODES[:3]],
         )
         self.now = 0.0
@@ -468,7 +468,7 @@ def test_the_same_seed_gives_the_same_effects(given_steps: list[Step]) -> None:
 @given(st.binary(max_size=300) | damaged(ds.messages.map(encode)), senders)
 @settings(max_examples=200)
 def test_remote_bytes_never_raise(data: bytes, sender: SocketAddr) -> None:
-    core = DhtCore(is_v6=False, rng=Random(1), config=DhtConfig(mode="server"))
+    core = DhtCore(is_v6=False, rng=Random(1), config=DhtCoreConfig(mode="server"))
     core.handle(Datagram(sender, data), 0.0)
 
 

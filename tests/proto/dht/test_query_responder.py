@@ -47,7 +47,7 @@ def token(core: Wired, target: Target, sender: SocketAddr = ASKER) -> bytes:
 
 def prove(core: Wired, sender: SocketAddr = ASKER) -> None:
     """Verify the address of ``sender`` by a put with a token."""
-    args = krpc.PutImmutable(HELLO, token(core, immutable_target(HELLO), sender))
+    args = krpc.PutImmutableQuery(HELLO, token(core, immutable_target(HELLO), sender))
     assert isinstance(ask(core, args, sender=sender), Response)
 
 
@@ -63,7 +63,7 @@ def test_ping_echoes_any_transaction_id(tid: bytes) -> None:
 
 def test_find_node_gives_the_eight_closest() -> None:
     core = served()
-    answer = ask(core, krpc.FindNode(Target(bytes(20))))
+    answer = ask(core, krpc.FindNodeQuery(Target(bytes(20))))
     assert answer == Response(b"aaaa", OWN, nodes=tuple(CONTACTS[:8]), ip=ASKER)
 
 
@@ -78,7 +78,7 @@ def test_find_node_gives_the_eight_closest() -> None:
 def test_the_other_family_is_an_empty_list(want: Want, nodes: int | None, nodes6: tuple[()] | None) -> None:
     core = served()
     prove(core)
-    answer = ask(core, krpc.FindNode(HERE, want))
+    answer = ask(core, krpc.FindNodeQuery(HERE, want))
     assert isinstance(answer, Response)
     assert (answer.nodes and len(answer.nodes), answer.nodes6) == (nodes, nodes6)
 
@@ -87,7 +87,7 @@ def test_a_v6_node_gives_v6_nodes() -> None:
     core = Wired(is_v6=True).quiet()
     node = NodeInfo(DhtNodeId(bytes([1]) * 20), SocketAddr("2600::1", 1))
     core.know(node)
-    answer = ask(core, krpc.FindNode(HERE), sender=SocketAddr("2600:9::1", 5))
+    answer = ask(core, krpc.FindNodeQuery(HERE), sender=SocketAddr("2600:9::1", 5))
     assert isinstance(answer, Response)
     assert (answer.nodes, answer.nodes6, answer.ip) == (None, (node,), SocketAddr("2600:9::1", 5))
 
@@ -112,9 +112,9 @@ def test_a_read_only_node_answers_nobody() -> None:
 
 def test_announce_and_find() -> None:
     core = served()
-    announce = krpc.AnnouncePeer(HERE, 4433, False, token(core, HERE))
+    announce = krpc.AnnouncePeerQuery(HERE, 4433, False, token(core, HERE))
     assert ask(core, announce) == Response(b"aaaa", OWN, ip=ASKER)
-    found = ask(core, krpc.GetPeers(HERE), sender=addr(501))
+    found = ask(core, krpc.GetPeersQuery(HERE), sender=addr(501))
     assert isinstance(found, Response)
     assert found.peers == (SocketAddr(ASKER.host, 4433),)
     assert found.token is not None
@@ -124,8 +124,8 @@ def test_announce_and_find() -> None:
 @pytest.mark.parametrize("port", [None, 1, 4433])
 def test_the_implied_port_is_the_one_it_sends_from(port: int | None) -> None:
     core = served()
-    ask(core, krpc.AnnouncePeer(HERE, port, True, token(core, HERE)))
-    found = ask(core, krpc.GetPeers(HERE))
+    ask(core, krpc.AnnouncePeerQuery(HERE, port, True, token(core, HERE)))
+    found = ask(core, krpc.GetPeersQuery(HERE))
     assert isinstance(found, Response)
     assert found.peers == (ASKER,)
 
@@ -134,27 +134,27 @@ def test_tokens_of_other_targets_addresses_and_times_are_refused() -> None:
     core = served()
     good = token(core, HERE)
     refused = Error(b"aaaa", ErrorCode.PROTOCOL, "invalid token", ASKER)
-    assert ask(core, krpc.AnnouncePeer(Target(bytes(20)), 1, False, good)) == refused
-    assert ask(core, krpc.AnnouncePeer(HERE, 1, False, b"")) == refused
-    other = ask(core, krpc.AnnouncePeer(HERE, 1, False, good), sender=addr(501))
+    assert ask(core, krpc.AnnouncePeerQuery(Target(bytes(20)), 1, False, good)) == refused
+    assert ask(core, krpc.AnnouncePeerQuery(HERE, 1, False, b"")) == refused
+    other = ask(core, krpc.AnnouncePeerQuery(HERE, 1, False, good), sender=addr(501))
     assert isinstance(other, Error)
     # A token is bound to the address but not to the port, as in other implementations.
     same_host = SocketAddr(ASKER.host, 9)
-    assert isinstance(ask(core, krpc.AnnouncePeer(HERE, 1, False, good), sender=same_host), Response)
+    assert isinstance(ask(core, krpc.AnnouncePeerQuery(HERE, 1, False, good), sender=same_host), Response)
     core.now = 700.0
-    assert ask(core, krpc.AnnouncePeer(HERE, 1, False, good)) == refused
+    assert ask(core, krpc.AnnouncePeerQuery(HERE, 1, False, good)) == refused
 
 
 def test_many_peers_fill_the_datagram_and_no_more() -> None:
     core = served()
     for i in range(250):
         core.engine.storage.peers.announce(HERE, addr(1_000 + i), OWN, 0.0)
-    small = ask(core, krpc.GetPeers(HERE))
+    small = ask(core, krpc.GetPeersQuery(HERE))
     assert isinstance(small, Response)
     assert small.nodes
     assert 5 < len(small.peers) < 20
     prove(core)
-    large = ask(core, krpc.GetPeers(HERE))
+    large = ask(core, krpc.GetPeersQuery(HERE))
     assert isinstance(large, Response)
     assert large.nodes is not None
     assert len(large.nodes) == 8
@@ -183,7 +183,7 @@ def item(seq: int, value: Encoded = HELLO, salt: bytes = b"") -> MutableItem:
 
 
 def put(core: Wired, new: MutableItem, cas: int | None = None) -> Response | Error:
-    return ask(core, krpc.PutMutable(new, token(core, new.target), cas))
+    return ask(core, krpc.PutMutableQuery(new, token(core, new.target), cas))
 
 
 @pytest.mark.parametrize(("known", "has_value"), [(None, True), (0, True), (5, True), (6, False), (7, False)])
@@ -237,7 +237,7 @@ def test_any_value_of_up_to_1000_bytes(value: object) -> None:
 def test_immutable_values() -> None:
     core = served()
     here = immutable_target(HELLO)
-    assert isinstance(ask(core, krpc.PutImmutable(HELLO, token(core, here))), Response)
+    assert isinstance(ask(core, krpc.PutImmutableQuery(HELLO, token(core, here))), Response)
     answer = ask(core, krpc.Get(here))
     assert isinstance(answer, Response)
     assert (answer.value, answer.seq, answer.public_key) == (HELLO, None, None)
@@ -264,7 +264,7 @@ def test_a_stranger_never_causes_more_than_three_times_its_question(
         core.engine.storage.peers.announce(HERE, addr(1_000 + i), OWN, 0.0)
     core.engine.storage.items.put_mutable(item(5, Encoded(encode(bytes(900)))), None, OWN, 0.0)
     core.engine.storage.items.put_immutable(immutable_target(HELLO), HELLO, OWN, 0.0)
-    if hasattr(query.args, "target") or isinstance(query.args, krpc.GetPeers):
+    if hasattr(query.args, "target") or isinstance(query.args, krpc.GetPeersQuery):
         query = query._replace(args=type(query.args)(target))  # type: ignore[call-arg]
     data_in = encode_message(query._replace(read_only=read_only))
     core.receive_bytes(ASKER, data_in)
@@ -382,7 +382,7 @@ def test_a_flood_of_one_address_is_not_answered_nor_asked_back() -> None:
 def test_all_together_have_a_budget_of_bytes() -> None:
     core = served()
     for i in range(500):
-        core.ask(addr(1_000 + i), ASKER_ID, krpc.FindNode(HERE), read_only=True)
+        core.ask(addr(1_000 + i), ASKER_ID, krpc.FindNodeQuery(HERE), read_only=True)
     assert 20_000 < sum(core.sizes) <= 24_000
 
 

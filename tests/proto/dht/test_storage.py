@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dht_kit import HELLO, OWN, SECRET, addr
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import node_id_of
 from kukuri_sidecar.proto.dht.storage import ITEM_S, PEER_S, SWEEP_S, ItemStore, PeerStore, Storage
 from kukuri_sidecar.wire.bencode import Encoded
@@ -153,7 +153,7 @@ def test_a_sample_of_infohashes_and_peers(rng: Random) -> None:
 
 
 def test_the_sweep_runs_while_there_is_something() -> None:
-    storage = Storage(DhtConfig())
+    storage = Storage(DhtCoreConfig())
     assert storage.deadline() == inf
     storage.items.put_immutable(place(1), HELLO, OWN, 0.0)
     storage.touched(0.0)
@@ -165,12 +165,14 @@ def test_the_sweep_runs_while_there_is_something() -> None:
 
 
 def test_new_limits_hold_at_once() -> None:
-    storage = Storage(DhtConfig())
+    storage = Storage(DhtCoreConfig())
     for i in range(1, 11):
         storage.items.put_immutable(place(i), HELLO, OWN, 0.0)
         for j in range(5):
             storage.peers.announce(place(i), addr(j), OWN, 0.0)
-    storage.configure(DhtConfig(max_items=3, max_infohashes=6, max_peers_per_infohash=4, max_peers=9), OWN)
+    storage.configure(
+        DhtCoreConfig(max_items=3, max_infohashes=6, max_peers_per_infohash=4, max_peers=9), OWN
+    )
     assert len(storage.items) == 3
     assert storage.items.get(place(3), 1.0) is not None
     assert (len(storage.peers), storage.peers.total) == (2, 8)

@@ -166,8 +166,8 @@ def test_cas_goes_only_to_nodes_that_keep_something() -> None:
     holder, empty = node(1), node(2)
     task.read(holder, krpc.Response(b"aaaa", info(1).node_id, seq=5))
     task.read(empty, krpc.Response(b"aaaa", info(2).node_id))
-    assert task.write(holder) == krpc.PutMutable(item(6), b"token", 5)
-    assert task.write(empty) == krpc.PutMutable(item(6), b"token", None)
+    assert task.write(holder) == krpc.PutMutableQuery(item(6), b"token", 5)
+    assert task.write(empty) == krpc.PutMutableQuery(item(6), b"token", None)
     assert task.write(node(3, token=None)) is None
 
 
@@ -207,7 +207,7 @@ def test_a_value_that_was_held_back_is_asked_for_with_the_token() -> None:
 def test_a_value_is_put_under_its_hash() -> None:
     task = ValueTask(PutImmutable(ID, HELLO))
     assert (task.target, task.is_writing) == (immutable_target(HELLO), True)
-    assert task.write(node()) == krpc.PutImmutable(HELLO, b"token")
+    assert task.write(node()) == krpc.PutImmutableQuery(HELLO, b"token")
     assert task.write(node(token=None)) is None
     assert task.read(node(), krpc.Response(b"aaaa", info(1).node_id, value=HELLO)) is None
 
@@ -221,7 +221,7 @@ def peers(*found: SocketAddr) -> krpc.Response:
 
 def test_new_peers_that_can_exist_are_reported() -> None:
     task = PeersTask(GetPeers(ID, HERE))
-    assert task.question() == krpc.GetPeers(HERE)
+    assert task.question() == krpc.GetPeersQuery(HERE)
     bad = [SocketAddr("1.2.3.4", 0), SocketAddr("0.0.0.0", 5), SocketAddr("239.1.1.1", 5)]
     assert task.read(node(), peers(*bad)) is None
     assert task.read(node(), peers(addr(1), addr(2), addr(1))) == PeersFound(
@@ -258,16 +258,16 @@ def test_peers_of_a_look_up_are_bounded(over: int) -> None:
 
 def test_an_announcement_carries_both_forms_of_the_port() -> None:
     task = PeersTask(AnnouncePeer(ID, HERE, 4433))
-    assert task.write(node()) == krpc.AnnouncePeer(HERE, 4433, True, b"token")
+    assert task.write(node()) == krpc.AnnouncePeerQuery(HERE, 4433, True, b"token")
     assert task.write(node(token=None)) is None
-    assert PeersTask(AnnouncePeer(ID, HERE, 4433, implied_port=False)).write(node()) == krpc.AnnouncePeer(
-        HERE, 4433, False, b"token"
-    )
+    assert PeersTask(AnnouncePeer(ID, HERE, 4433, implied_port=False)).write(
+        node()
+    ) == krpc.AnnouncePeerQuery(HERE, 4433, False, b"token")
     assert PeersTask(GetPeers(ID, HERE)).write(node()) is None
 
 
 def test_a_walk_reads_and_writes_nothing() -> None:
     task = WalkTask(HERE, krpc.Want.NODES6)
-    assert task.question() == krpc.FindNode(HERE, krpc.Want.NODES6)
+    assert task.question() == krpc.FindNodeQuery(HERE, krpc.Want.NODES6)
     assert task.read(node(), holding(item(1))) is None
     assert task.write(node()) is None

@@ -15,7 +15,7 @@ from kukuri_sidecar.proto.dht.upkeep import (
     RETRY_MOST_S,
     WALK_S,
     WARM_WALKS,
-    Check,
+    CheckContact,
     LookUpOwnId,
     RefreshBucket,
     Try,
@@ -80,10 +80,10 @@ def test_contacts_are_checked_when_they_are_due_and_one_at_a_time(rng: Random) -
     assert upkeep.due(known, CHECK_SPACING_S) is None
     assert upkeep.deadline() == FRESH_S
     first = upkeep.due(known, FRESH_S)
-    assert isinstance(first, Check)
+    assert isinstance(first, CheckContact)
     assert upkeep.due(known, FRESH_S) is None
     second = upkeep.due(known, FRESH_S + CHECK_SPACING_S)
-    assert isinstance(second, Check)
+    assert isinstance(second, CheckContact)
     assert {first.contact.info, second.contact.info} == {info(1, 0), info(2, 1)}
     assert upkeep.due(known, FRESH_S + 2 * CHECK_SPACING_S) is None
     assert upkeep.deadline() == FRESH_S + RECHECK_S

@@ -24,7 +24,7 @@ def candidate(i: int, *, seq: int | None = None, keeps_ours: bool = False) -> Ca
 def begin(*candidates: Candidate) -> tuple[WriteRound, list[Write]]:
     writes = WriteRound()
     for node in candidates:
-        writes.add(node, krpc.PutMutable(ITEM, b"token"))
+        writes.add(node, krpc.PutMutableQuery(ITEM, b"token"))
     return writes, writes.advance(lambda host: 0.0, 0.0)
 
 

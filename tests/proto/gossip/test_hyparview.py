@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     ForwardJoin,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Shuffle,
     ShuffleReply,
@@ -103,8 +103,8 @@ def downs(effects: Iterable[GossipEffect]) -> list[tuple[EndpointId, DownReason]
     return [(e.peer, e.reason) for e in of_type(effects, NeighborDown)]
 
 
-def info(number: int, data: bytes | None = None) -> PeerInfo:
-    return PeerInfo(peer_id(number), data)
+def info(number: int, data: bytes | None = None) -> PeerWithData:
+    return PeerWithData(peer_id(number), data)
 
 
 # --- join ---------------------------------------------------------------------------------------------------
@@ -519,7 +519,7 @@ def test_the_reserve_is_bounded(count: int) -> None:
 # --- peers with a free slot ---------------------------------------------------------------------------------
 
 
-def named_first(effects: Iterable[GossipEffect], number: int) -> PeerInfo | None:
+def named_first(effects: Iterable[GossipEffect], number: int) -> PeerWithData | None:
     """Return the first entry of the only ShuffleReply to a peer."""
     [reply] = [m for m in sent_to(effects, number) if isinstance(m, ShuffleReply)]
     return reply.nodes[0] if reply.nodes else None

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from gossip_script import peer_id
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.proto.gossip.limits import Buckets
 
-MEMBERSHIP, BROADCAST = GossipConfig().membership, GossipConfig().broadcast
+MEMBERSHIP, BROADCAST = GossipCoreConfig().membership, GossipCoreConfig().broadcast
 
 
 @pytest.mark.parametrize("limit", [MEMBERSHIP.max_peer_buckets, BROADCAST.max_strangers])

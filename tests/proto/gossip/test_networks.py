@@ -12,7 +12,7 @@ from kukuri_sidecar.proto.gossip.events import JoinTopic, Received
 from kukuri_sidecar.proto.gossip.networks import network_of
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.gossip_messages import Neighbor, PeerInfo, Priority, ShuffleReply
+from kukuri_sidecar.wire.gossip_messages import Neighbor, PeerWithData, Priority, ShuffleReply
 from kukuri_sidecar.wire.peer_data import encode_peer_data
 
 MOST = MembershipConfig().max_passive_per_network
@@ -57,7 +57,7 @@ def passive_after(told: list[bytes]) -> int:
     core.handle(JoinTopic(TOPIC), 0.0)
     for number in range(1, 6):  # a full active view, so no requests are sent
         core.handle(Received(peer_id(number), TOPIC, Neighbor(Priority.HIGH, None)), 0.0)
-    nodes = tuple(PeerInfo(peer_id(100 + n), entry) for n, entry in enumerate(told))
+    nodes = tuple(PeerWithData(peer_id(100 + n), entry) for n, entry in enumerate(told))
     core.handle(Received(peer_id(1), TOPIC, ShuffleReply(nodes)), 0.0)
     view = core.view(TOPIC)
     assert view is not None

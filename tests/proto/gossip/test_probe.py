@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from gossip_script import TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
-from kukuri_sidecar.proto.gossip.config import GossipConfig, ProbeConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, ProbeConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     ClosePeer,
@@ -47,7 +47,7 @@ class Script:
         self, config: ProbeConfig | None = None, *, neighbors: Iterable[int] = (), lost: Iterable[int] = ()
     ) -> None:
         self.now = 0.0
-        self.core = GossipCore(peer_id(0), Random(1), digest, GossipConfig(probe=config or ProbeConfig()))
+        self.core = GossipCore(peer_id(0), Random(1), digest, GossipCoreConfig(probe=config or ProbeConfig()))
         self.give(JoinTopic(TOPIC))
         for number in lost:
             self.got(number, Neighbor(LOW, b"at %d" % number))

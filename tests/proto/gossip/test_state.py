@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from gossip_script import OTHER_TOPIC, TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
 from kukuri_sidecar.errors import LocalProtocolError
 from kukuri_sidecar.proto.core import Core
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, BroadcastConfig, GossipConfig
+from kukuri_sidecar.proto.gossip.config import UPSTREAM, BroadcastConfig, GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     ClosePeer,
@@ -45,7 +45,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     IHave,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Prune,
     Shuffle,
@@ -58,11 +58,11 @@ ME = 0
 LOW = Priority.LOW
 
 
-def new_core(config: GossipConfig | None = None, seed: int = 1, **keywords: Any) -> GossipCore:
+def new_core(config: GossipCoreConfig | None = None, seed: int = 1, **keywords: Any) -> GossipCore:
     return GossipCore(peer_id(ME), Random(seed), digest, config, **keywords)
 
 
-def joined(*topics: TopicId, config: GossipConfig | None = None) -> GossipCore:
+def joined(*topics: TopicId, config: GossipCoreConfig | None = None) -> GossipCore:
     core = new_core(config)
     for topic in topics or (TOPIC,):
         core.handle(JoinTopic(topic), 0.0)
@@ -136,7 +136,7 @@ def test_a_newcomer_hears_nothing_of_the_past() -> None:
     core.handle(broadcast(b"hi"), 1.0)
     got(core, 1, Join(None), now=2.0)
     assert offered(core, 1, 2.0) == []
-    got(core, 1, ForwardJoin(PeerInfo(peer_id(2), None), 0), now=2.0)
+    got(core, 1, ForwardJoin(PeerWithData(peer_id(2), None), 0), now=2.0)
     got(core, 2, Neighbor(LOW, None), now=2.1)
     assert core.neighbors(TOPIC) == peers([1, 2])
     assert offered(core, 2, 2.1) == []
@@ -309,8 +309,8 @@ def test_at_the_limit_all_is_well(event: GossipInput) -> None:
 
 def test_a_frame_limit_below_upstreams_is_refused() -> None:
     with pytest.raises(LocalProtocolError):
-        GossipConfig(max_message_bytes=511)
-    GossipConfig(max_message_bytes=512)
+        GossipCoreConfig(max_message_bytes=511)
+    GossipCoreConfig(max_message_bytes=512)
 
 
 def test_a_topic_may_have_its_own_frame_limit() -> None:
@@ -349,7 +349,7 @@ def test_payloads_and_ids_are_forgotten_in_time_and_an_idle_topic_sleeps() -> No
 
 @pytest.mark.parametrize("count", [9, 10, 11])
 def test_remembered_ids_are_bounded_over_all_topics(count: int) -> None:
-    config = GossipConfig(broadcast=replace(BroadcastConfig(), max_seen=10))
+    config = GossipCoreConfig(broadcast=replace(BroadcastConfig(), max_seen=10))
     core = joined(TOPIC, OTHER_TOPIC, config=config)
     core.handle(broadcast(b"only", OTHER_TOPIC), 0.0)
     for i in range(count - 1):
@@ -380,7 +380,7 @@ TOPICS = [TOPIC, OTHER_TOPIC]
 
 some_peer = st.integers(0, 14).map(peer_id)
 some_data = st.sampled_from([None, b"", b"data", b"x" * 1_024, b"x" * 1_025])
-some_info = st.builds(PeerInfo, some_peer, some_data)
+some_info = st.builds(PeerWithData, some_peer, some_data)
 some_infos = st.lists(some_info, max_size=20).map(tuple)
 some_ttl = st.sampled_from([0, 1, 2, 3, 4, 6, 7, 65_535])
 some_hops = st.sampled_from([0, 1, 5, 9, 65_535])
@@ -414,7 +414,9 @@ some_pause = st.sampled_from([0.0, 0.001, 0.005, 0.1, 0.5, 3.0, 30.0])
 some_history = st.lists(st.tuples(some_event, some_pause, st.booleans()), max_size=60)
 
 
-def replay(history: list[tuple[GossipInput, float, bool]], config: GossipConfig) -> list[list[GossipEffect]]:
+def replay(
+    history: list[tuple[GossipInput, float, bool]], config: GossipCoreConfig
+) -> list[list[GossipEffect]]:
     """Feed a history into a new core, checking the invariants after every step; return all effects."""
     core = new_core(config)
     core.handle(JoinTopic(TOPIC), 0.0)
@@ -453,7 +455,7 @@ def replay(history: list[tuple[GossipInput, float, bool]], config: GossipConfig)
     return steps
 
 
-def check_topic(core: GossipCore, topic: TopicId, config: GossipConfig) -> None:
+def check_topic(core: GossipCore, topic: TopicId, config: GossipCoreConfig) -> None:
     view = core.view(topic)
     assert view is not None
     membership = config.membership
@@ -478,7 +480,7 @@ def check_topic(core: GossipCore, topic: TopicId, config: GossipConfig) -> None:
 @settings(max_examples=150, deadline=None)
 def test_any_history_keeps_the_invariants(history: list[tuple[GossipInput, float, bool]]) -> None:
     """Views stay within capacity and exclude us, neighbors are reported exactly, deadlines are later."""
-    replay(history, GossipConfig())
+    replay(history, GossipCoreConfig())
 
 
 @given(history=some_history)
@@ -490,4 +492,4 @@ def test_upstreams_policy_keeps_the_invariants_too(history: list[tuple[GossipInp
 @given(history=some_history)
 @settings(max_examples=50, deadline=None)
 def test_the_same_history_gives_the_same_effects(history: list[tuple[GossipInput, float, bool]]) -> None:
-    assert replay(history, GossipConfig()) == replay(history, GossipConfig())
+    assert replay(history, GossipCoreConfig()) == replay(history, GossipCoreConfig())

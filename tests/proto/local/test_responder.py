@@ -20,15 +20,15 @@ from kukuri_sidecar.proto.local.responder import (
     REPEAT_S,
     REST_S,
     TAU_S,
-    Datagram,
-    Found,
-    Gone,
+    AnnounceRecord,
+    EndpointFound,
+    EndpointGone,
     Introduce,
     LocalCore,
     LocalEffect,
     Look,
-    Say,
-    Send,
+    MulticastReceived,
+    SendMulticast,
 )
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -45,13 +45,13 @@ ME = record(1)
 OUR_ANSWER = encode_record(ME)
 
 
-def answer(number: int) -> Datagram:
-    return Datagram(encode_record(record(number)), f"10.0.0.{number % 250}")
+def answer(number: int) -> MulticastReceived:
+    return MulticastReceived(encode_record(record(number)), f"10.0.0.{number % 250}")
 
 
 def core(rng: Random) -> LocalCore:
     new = LocalCore(ME.endpoint_id, rng)
-    new.handle(Say(ME), 0.0)
+    new.handle(AnnounceRecord(ME), 0.0)
     return new
 
 
@@ -73,12 +73,12 @@ def settled(rng: Random) -> tuple[LocalCore, float]:
 
 def test_it_tells_and_asks_at_once(rng: Random) -> None:
     new = LocalCore(ME.endpoint_id, rng)
-    assert new.handle(Say(ME), 0.0) == [Send(OUR_ANSWER)]
-    assert new.on_deadline(0.0) == [Send(QUESTION)]
+    assert new.handle(AnnounceRecord(ME), 0.0) == [SendMulticast(OUR_ANSWER)]
+    assert new.on_deadline(0.0) == [SendMulticast(QUESTION)]
 
 
 def test_alone_it_rests_more_and_more(rng: Random) -> None:
-    asked = [at for at, effect in run(core(rng), 0.0, 600.0) if effect == Send(QUESTION)]
+    asked = [at for at, effect in run(core(rng), 0.0, 600.0) if effect == SendMulticast(QUESTION)]
     assert asked[:2] == [0.0, REPEAT_S]
     pauses = [later - earlier for earlier, later in pairwise((asked[0], *asked[2:]))]
     assert TAU_S < pauses[0] < 1.2 * TAU_S + ANSWER_DELAY_S
@@ -88,19 +88,21 @@ def test_alone_it_rests_more_and_more(rng: Random) -> None:
 
 def test_a_first_question_that_somebody_answers_is_not_repeated(rng: Random) -> None:
     node = core(rng)
-    assert node.on_deadline(0.0) == [Send(QUESTION)]
+    assert node.on_deadline(0.0) == [SendMulticast(QUESTION)]
     node.handle(answer(2), 0.1)
-    assert [at for at, effect in run(node, 0.1, TAU_S) if effect == Send(QUESTION)] == []
+    assert [at for at, effect in run(node, 0.1, TAU_S) if effect == SendMulticast(QUESTION)] == []
 
 
 def test_a_question_is_answered_in_its_family(rng: Random) -> None:
     node, now = settled(rng)
-    assert node.handle(Datagram(QUESTION, "10.0.0.2"), now) == []
+    assert node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now) == []
     effects = list(run(node, now, now + 3 * ANSWER_DELAY_S))
-    assert [effect for _, effect in effects] == [Send(OUR_ANSWER, is_ipv6=False)]
+    assert [effect for _, effect in effects] == [SendMulticast(OUR_ANSWER, is_ipv6=False)]
     later = now + 1.0
-    node.handle(Datagram(QUESTION, "fe80::1"), later)
-    assert [e for _, e in run(node, later, later + 3 * ANSWER_DELAY_S)] == [Send(OUR_ANSWER, is_ipv6=True)]
+    node.handle(MulticastReceived(QUESTION, "fe80::1"), later)
+    assert [e for _, e in run(node, later, later + 3 * ANSWER_DELAY_S)] == [
+        SendMulticast(OUR_ANSWER, is_ipv6=True)
+    ]
 
 
 @pytest.mark.parametrize("nodes", [ENOUGH_ANSWERS - 1, ENOUGH_ANSWERS, ENOUGH_ANSWERS + 1])
@@ -112,8 +114,10 @@ def test_who_is_wanted_in_any_case_answers_at_once(rng: Random, nodes: int) -> N
     waited = []
     for _ in range(10):
         now += 1.0
-        node.handle(Datagram(QUESTION, "10.0.0.2"), now)
-        waited += [at - now for at, effect in run(node, now, now + 0.9) if effect == Send(OUR_ANSWER, False)]
+        node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now)
+        waited += [
+            at - now for at, effect in run(node, now, now + 0.9) if effect == SendMulticast(OUR_ANSWER, False)
+        ]
     assert len(waited) == 10
     assert (max(waited) < 2 * LEAST_DELAY_S) == (nodes <= ENOUGH_ANSWERS)
 
@@ -132,17 +136,19 @@ def test_who_answered_last_lets_others_go_first_but_not_for_ever(over: int) -> N
         node.handle(answer(other), now)
         now += 0.1  # below the rate limit for received messages
     for extra_s in (0.0, ANSWER_DELAY_S * min(MAX_EXTRA_DELAYS + over, MAX_EXTRA_DELAYS)):
-        node.handle(Datagram(QUESTION, "10.0.0.2"), now)
-        answered = [at for at, effect in run(node, now, now + 2.0) if effect == Send(OUR_ANSWER, False)]
+        node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now)
+        answered = [
+            at for at, effect in run(node, now, now + 2.0) if effect == SendMulticast(OUR_ANSWER, False)
+        ]
         assert answered == [pytest.approx(now + LEAST_DELAY_S + extra_s)]
         now += 3.0
 
 
 def test_when_enough_others_answer_it_stays_silent(rng: Random) -> None:
     node, now = settled(rng)
-    node.handle(Datagram(QUESTION, "10.0.0.2"), now)
-    assert node.handle(answer(2), now) == [Found(record(2))]
-    assert node.handle(answer(3), now) == [Found(record(3))]
+    node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now)
+    assert node.handle(answer(2), now) == [EndpointFound(record(2))]
+    assert node.handle(answer(3), now) == [EndpointFound(record(3))]
     assert list(run(node, now, now + 1.0)) == []
 
 
@@ -151,12 +157,12 @@ def test_a_newcomer_hears_of_us_whoever_else_answers(rng: Random) -> None:
     node.handle(Introduce(), now)
     for number in range(2, 6):
         node.handle(answer(number), now)
-    assert Send(OUR_ANSWER) in [effect for _, effect in run(node, now, now + 1.0)]
+    assert SendMulticast(OUR_ANSWER) in [effect for _, effect in run(node, now, now + 1.0)]
 
 
 def test_our_own_words_come_back_and_mean_nothing(rng: Random) -> None:
     node, now = settled(rng)
-    assert node.handle(Datagram(OUR_ANSWER, "10.0.0.1"), now) == []
+    assert node.handle(MulticastReceived(OUR_ANSWER, "10.0.0.1"), now) == []
     assert len(node.cache) == 0
 
 
@@ -164,7 +170,7 @@ def test_to_look_means_to_ask_soon_and_often(rng: Random) -> None:
     node, now = settled(rng)
     now += 1.0
     node.handle(Look(), now)
-    asked = [at for at, effect in run(node, now, now + 3.0) if effect == Send(QUESTION)]
+    asked = [at for at, effect in run(node, now, now + 3.0) if effect == SendMulticast(QUESTION)]
     assert asked[0] == now
     assert len(asked) >= 3
     node.handle(Look(), asked[-1])
@@ -175,18 +181,22 @@ def test_goodbyes(rng: Random) -> None:
     node, now = settled(rng)
     node.handle(answer(2), now)
     goodbye = encode_goodbye(record(2).endpoint_id)
-    assert node.handle(Datagram(goodbye, "10.0.0.2"), now) == [Gone(record(2).endpoint_id)]
-    assert node.handle(Datagram(goodbye, "10.0.0.2"), now) == []
-    assert node.handle(Say(None), now) == [Send(encode_goodbye(ME.endpoint_id))]
-    assert node.handle(Say(None), now) == []
-    node.handle(Datagram(QUESTION, "10.0.0.2"), now)
-    assert not [effect for _, effect in run(node, now, now + 1.0) if effect != Send(QUESTION)]
+    assert node.handle(MulticastReceived(goodbye, "10.0.0.2"), now) == [EndpointGone(record(2).endpoint_id)]
+    assert node.handle(MulticastReceived(goodbye, "10.0.0.2"), now) == []
+    assert node.handle(AnnounceRecord(None), now) == [SendMulticast(encode_goodbye(ME.endpoint_id))]
+    assert node.handle(AnnounceRecord(None), now) == []
+    node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now)
+    assert not [effect for _, effect in run(node, now, now + 1.0) if effect != SendMulticast(QUESTION)]
 
 
 def test_who_falls_silent_is_gone_after_two_minutes(rng: Random) -> None:
     node, now = settled(rng)
     node.handle(answer(2), now)
-    gone = [at - now for at, effect in run(node, now, now + 600.0) if effect == Gone(record(2).endpoint_id)]
+    gone = [
+        at - now
+        for at, effect in run(node, now, now + 600.0)
+        if effect == EndpointGone(record(2).endpoint_id)
+    ]
     assert gone == [120.0]
 
 
@@ -194,10 +204,10 @@ def test_who_falls_silent_is_gone_after_two_minutes(rng: Random) -> None:
 def test_a_flood_is_dropped_unread(rng: Random, received: float) -> None:
     node, now = settled(rng)
     for _ in range(int(received)):
-        node.handle(Datagram(QUESTION, "10.0.0.2"), now)
+        node.handle(MulticastReceived(QUESTION, "10.0.0.2"), now)
     assert node.counters.dropped == max(0, received - MESSAGES_BURST)
     for _ in range(100):
-        node.handle(Datagram(b"somebody's printer", "10.0.0.3"), now)
+        node.handle(MulticastReceived(b"somebody's printer", "10.0.0.3"), now)
     # MDNS packets of other services do not count.
     assert node.counters.dropped == max(0, received - MESSAGES_BURST)
 
@@ -207,11 +217,11 @@ def test_a_flood_is_dropped_unread(rng: Random, received: float) -> None:
         st.tuples(
             st.floats(0, 100),
             st.sampled_from([QUESTION, b"", encode_goodbye(record(2).endpoint_id)]).map(
-                lambda data: Datagram(data, "10.0.0.2")
+                lambda data: MulticastReceived(data, "10.0.0.2")
             )
             | st.integers(1, 90).map(answer)
-            | st.binary(max_size=60).map(lambda data: Datagram(data + b"\x07_irohv1", "::1"))
-            | st.sampled_from([Look(), Introduce(), Say(ME), Say(None)]),
+            | st.binary(max_size=60).map(lambda data: MulticastReceived(data + b"\x07_irohv1", "::1"))
+            | st.sampled_from([Look(), Introduce(), AnnounceRecord(ME), AnnounceRecord(None)]),
         ),
         max_size=60,
     ),
@@ -240,7 +250,7 @@ def test_in_a_crowd_whoever_is_looked_for_answers_first(seed: int, is_named: boo
             [LocalCore(record(n).endpoint_id, rng) for n in range(2, 42)],
         )
         for number, node in enumerate(crowd, 2):
-            node.handle(Say(record(number)), 0.0)
+            node.handle(AnnounceRecord(record(number)), 0.0)
             for other in range(2, 42):
                 node.cache.hear(record(other), f"10.0.0.{other}", 0.0)
         now = 10.0
@@ -250,8 +260,8 @@ def test_in_a_crowd_whoever_is_looked_for_answers_first(seed: int, is_named: boo
             said = [(number, node.on_deadline(now)) for number, node in enumerate((newcomer, *crowd), 1)]
             for number, effects in said:
                 for effect in effects:
-                    for node in (newcomer, *crowd) if isinstance(effect, Send) else ():
-                        node.handle(Datagram(effect.data, f"10.0.0.{number}"), now)
+                    for node in (newcomer, *crowd) if isinstance(effect, SendMulticast) else ():
+                        node.handle(MulticastReceived(effect.data, f"10.0.0.{number}"), now)
         late.append(now - 10.0)
     assert (max(late) < 0.1) == is_named
 
@@ -264,7 +274,7 @@ def test_a_crowd_answers_twice_and_everybody_is_heard(seed: int) -> None:
     rng = Random(seed)
     nodes = [LocalCore(record(n).endpoint_id, rng) for n in range(30)]
     for number, node in enumerate(nodes):
-        node.handle(Say(record(number)), 0.0)
+        node.handle(AnnounceRecord(record(number)), 0.0)
     now, answers, heard, next_question = 0.0, 0, set(), 20.0
     while now < 80.0:
         now = max(now, min(next_question, *(node.deadline() for node in nodes)))
@@ -272,14 +282,14 @@ def test_a_crowd_answers_twice_and_everybody_is_heard(seed: int) -> None:
         if now == next_question:
             next_question += TAU_S
             for node in nodes:
-                node.handle(Datagram(QUESTION, "10.0.0.251"), now)
+                node.handle(MulticastReceived(QUESTION, "10.0.0.251"), now)
         for sender, effect in out:
-            if isinstance(effect, Send):
+            if isinstance(effect, SendMulticast):
                 answers += effect.data != QUESTION and now >= 20.0
                 if effect.data != QUESTION and now >= 20.0:
                     heard.add(nodes.index(sender))
                 for node in nodes:
-                    node.handle(Datagram(effect.data, f"10.0.0.{nodes.index(sender)}"), now)
+                    node.handle(MulticastReceived(effect.data, f"10.0.0.{nodes.index(sender)}"), now)
     rounds = 60.0 / TAU_S
     assert rounds <= answers < 3 * rounds
     assert len(heard) == 30

@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.quic.punching import (
     PINGS_AT_S,
     Punching,
     PunchPing,
-    Say,
+    SendAddresses,
     Step,
 )
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -35,8 +35,8 @@ def play(punching: Punching, now: float) -> list[tuple[float, Step]]:
 def test_both_ping_several_times_once_they_know_of_each_other() -> None:
     ours, theirs = Punching(), Punching()
     (question,) = ours.begin(0.0)
-    assert question == Say(1, is_answer=False)
-    assert theirs.asked(1, HERE, 0.0) == [Say(1, is_answer=True), PunchPing(HERE)]
+    assert question == SendAddresses(1, is_answer=False)
+    assert theirs.asked(1, HERE, 0.0) == [SendAddresses(1, is_answer=True), PunchPing(HERE)]
     assert ours.answered(1, THERE, 0.0) == [PunchPing(THERE)]
     assert ours.is_mutual
     assert theirs.is_mutual
@@ -47,7 +47,7 @@ def test_both_ping_several_times_once_they_know_of_each_other() -> None:
 def test_a_lost_answer_is_repeated_without_new_pings() -> None:
     theirs = Punching()
     theirs.asked(1, HERE, 0.0)
-    assert theirs.asked(1, HERE, 0.5) == [Say(1, is_answer=True)]
+    assert theirs.asked(1, HERE, 0.5) == [SendAddresses(1, is_answer=True)]
     assert len(theirs.asked(2, HERE, 1.0)) == 2
 
 
@@ -70,7 +70,7 @@ def test_who_is_nowhere_is_expected_from_anywhere() -> None:
 def test_a_plain_node_is_asked_a_few_times_and_then_left_in_peace() -> None:
     ours = Punching()
     for attempt in range(1, MAX_UNANSWERED + 1):
-        question = Say(attempt, is_answer=False)
+        question = SendAddresses(attempt, is_answer=False)
         assert ours.begin(0.0) == [question]
         assert play(ours, 0.0) == [(n * ASK_AGAIN_S, question) for n in range(1, MAX_ASKS)]
     assert ours.begin(0.0) == []

@@ -12,7 +12,7 @@ from kukuri_sidecar.proto.relay.client import (
     RETRY_MAX_S,
     RETRY_MIN_S,
     Answered,
-    Received,
+    DatagramsReceived,
     RelayClient,
     RelayEnded,
     Served,
@@ -52,7 +52,7 @@ def test_a_relay_without_a_handshake_is_given_up(rng: Random) -> None:
 
 def test_datagrams_come_with_their_sender(served: RelayClient) -> None:
     frame = wire.forwarded(wire.encode_datagram(SECRET.endpoint_id, b"hello"), PEER)
-    assert served.receive(frame, 2.0) == [Received(PEER, (b"hello",))]
+    assert served.receive(frame, 2.0) == [DatagramsReceived(PEER, (b"hello",))]
 
 
 def test_pings_measure_and_their_absence_ends_it(served: RelayClient) -> None:

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from kukuri_sidecar.proto.relay import server
-from kukuri_sidecar.proto.relay.server import Close, RelayTable, Send
+from kukuri_sidecar.proto.relay.server import Close, RelayTable, SendToClient
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.keys import SecretKey
 
@@ -25,10 +25,10 @@ def join(table: RelayTable, connection: str, secret: SecretKey) -> list:
 
 
 def test_datagrams_go_to_whom_they_are_for(table: RelayTable) -> None:
-    assert join(table, "a", ONE) == [Send("a", wire.CONFIRMED_FRAME)]
+    assert join(table, "a", ONE) == [SendToClient("a", wire.CONFIRMED_FRAME)]
     join(table, "b", TWO)
     sent = wire.encode_datagram(ID_TWO, b"hi")
-    assert table.receive("a", sent) == [Send("b", wire.forwarded(sent, ID_ONE), is_datagram=True)]
+    assert table.receive("a", sent) == [SendToClient("b", wire.forwarded(sent, ID_ONE), is_datagram=True)]
     assert table.receive("a", wire.encode_datagram(THREE.endpoint_id, b"hi")) == []
     assert (table.forwarded, table.undeliverable) == (1, 1)
 
@@ -36,7 +36,7 @@ def test_datagrams_go_to_whom_they_are_for(table: RelayTable) -> None:
 def test_nobody_speaks_for_another(table: RelayTable) -> None:
     table.opened("thief")
     effects = table.receive("thief", wire.answer(bytes(16), ONE))
-    assert effects == [Send("thief", wire.encode_denied("signature invalid")), Close("thief")]
+    assert effects == [SendToClient("thief", wire.encode_denied("signature invalid")), Close("thief")]
     assert not table.is_served("thief")
     table.opened("eager")
     assert table.receive("eager", wire.encode_datagram(ID_ONE, b"before the proof"))[-1] == Close("eager")
@@ -44,13 +44,13 @@ def test_nobody_speaks_for_another(table: RelayTable) -> None:
 
 def test_the_newest_connection_of_an_id_is_served(table: RelayTable) -> None:
     join(table, "old", ONE)
-    told = Send("old", wire.encode_status(wire.Status.SAME_ID_ELSEWHERE))
-    assert join(table, "new", ONE) == [Send("new", wire.CONFIRMED_FRAME), told]
+    told = SendToClient("old", wire.encode_status(wire.Status.SAME_ID_ELSEWHERE))
+    assert join(table, "new", ONE) == [SendToClient("new", wire.CONFIRMED_FRAME), told]
     join(table, "b", TWO)
     assert table.receive("b", wire.encode_datagram(ID_ONE, b""))[0] != Close("b")
     [reached] = table.receive("b", wire.encode_datagram(ID_ONE, b"x"))
     assert reached.to == "new"
-    assert table.closed("new") == [Send("old", wire.encode_status(wire.Status.HEALTHY))]
+    assert table.closed("new") == [SendToClient("old", wire.encode_status(wire.Status.HEALTHY))]
     [reached] = table.receive("b", wire.encode_datagram(ID_ONE, b"x"))
     assert reached.to == "old"
 
@@ -60,14 +60,14 @@ def test_partners_hear_that_somebody_left(table: RelayTable) -> None:
     join(table, "b", TWO)
     join(table, "c", THREE)
     table.receive("a", wire.encode_datagram(ID_TWO, b"x"))
-    assert table.closed("a") == [Send("b", wire.encode_gone(ID_ONE))]
+    assert table.closed("a") == [SendToClient("b", wire.encode_gone(ID_ONE))]
     assert table.closed("a") == []
 
 
 def test_a_full_relay_says_so(table: RelayTable) -> None:
     for name in ("a", "b", "c"):
         assert len(table.opened(name)) == 1
-    assert table.opened("d") == [Send("d", wire.encode_denied("the relay is full")), Close("d")]
+    assert table.opened("d") == [SendToClient("d", wire.encode_denied("the relay is full")), Close("d")]
     table.closed("a")
     assert len(table.opened("d")) == 1
 
@@ -92,4 +92,4 @@ def test_partners_are_bounded(table: RelayTable, monkeypatch: pytest.MonkeyPatch
         join(table, name, secret)
     for secret in (TWO, THREE):
         table.receive("a", wire.encode_datagram(secret.endpoint_id, b"x"))
-    assert table.closed("a") == [Send("c", wire.encode_gone(ID_ONE))]
+    assert table.closed("a") == [SendToClient("c", wire.encode_gone(ID_ONE))]

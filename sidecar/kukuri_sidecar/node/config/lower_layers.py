@@ -9,8 +9,8 @@ from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.net.quic import QuicLimits
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.meaning import bind_address
-from kukuri_sidecar.proto.dht.config import DhtConfig
-from kukuri_sidecar.proto.gossip.config import GossipConfig, MembershipConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 
 DHT_SHARE = 0.1  # share of the upload cap for answers to DHT queries of others
@@ -36,14 +36,14 @@ def quic_limits(config: Config) -> QuicLimits:
     )
 
 
-def gossip_config(config: Config) -> GossipConfig:
+def gossip_config(config: Config) -> GossipCoreConfig:
     """Return the initial settings of the gossip core."""
-    return GossipConfig(membership=MembershipConfig(active_view=config.gossip.active_view))
+    return GossipCoreConfig(membership=MembershipConfig(active_view=config.gossip.active_view))
 
 
-def dht_config(config: Config) -> DhtConfig:
+def dht_config(config: Config) -> DhtCoreConfig:
     """Return the settings of our DHT node."""
-    ours = DhtConfig(mode=config.dht.mode, max_in_flight=config.limits.dht_queries)
+    ours = DhtCoreConfig(mode=config.dht.mode, max_in_flight=config.limits.dht_queries)
     cap = config.bandwidth.up_bytes_per_s
     if not cap:
         return ours

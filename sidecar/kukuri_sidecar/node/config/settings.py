@@ -27,7 +27,7 @@ CONFIG_FILE = "config.json"
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ConfigChange:
     """A validated patch. ``changed`` lists the dotted fields whose effective value changes."""
 
     effective: Effective
@@ -60,7 +60,7 @@ class Settings:
         """The configuration in force."""
         return self.effective.config
 
-    def propose(self, patch: Layer, *, persist: bool) -> Change:
+    def propose(self, patch: Layer, *, persist: bool) -> ConfigChange:
         """Return what ``patch`` would change, without applying it. Raises InvalidConfig and EnvLocked.
 
         ``persist`` also puts the values into the user layer, from which a later null removes them.
@@ -73,9 +73,9 @@ class Settings:
             if field in effective.locked and value not in (None, value_of(effective.config, field)):
                 raise EnvLocked(f"{field}: the environment fixes it", field=field)
         changed = [f for f in changes if value_of(effective.config, f) != value_of(self.config, f)]
-        return Change(effective, tuple(changed), host, user, changes)
+        return ConfigChange(effective, tuple(changed), host, user, changes)
 
-    def save(self, change: Change) -> bool:
+    def save(self, change: ConfigChange) -> bool:
         """Write the patch to the profile's file; return False without a profile. Raises StorageError.
 
         Everything else in the file is kept, including fields of newer versions.
@@ -96,7 +96,7 @@ class Settings:
         self.warnings += [f"{name}: unknown key {key} ignored" for key in unknown]
         return known
 
-    def accept(self, change: Change) -> None:
+    def accept(self, change: ConfigChange) -> None:
         """Apply a proposed change."""
         self._layers |= {"user": change.user, "host": change.host}
         self.effective = change.effective

@@ -20,7 +20,7 @@ from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.node.dht.findings import Finding, Findings
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtCounters, DhtStatus
 from kukuri_sidecar.proto.dht.events import (
     AddNodes,
@@ -30,10 +30,10 @@ from kukuri_sidecar.proto.dht.events import (
     Datagram,
     DhtEffect,
     DhtInput,
+    InterfacesChanged,
     ItemFound,
     LookupFinished,
     LookupId,
-    NetworkChanged,
     OtherFamilyHeard,
     PeersFound,
     ProbeConnectivity,
@@ -56,7 +56,7 @@ class Dht:
     def __init__(
         self,
         *,
-        config: DhtConfig,
+        config: DhtCoreConfig,
         bootstrap: Sequence[str],
         timer_queue: TimerQueue,
         rng: Rng,
@@ -112,7 +112,7 @@ class Dht:
         """Whether we take part in the DHT."""
         return bool(self._cores)
 
-    def configure(self, config: DhtConfig, bootstrap: Sequence[str]) -> bool:
+    def configure(self, config: DhtCoreConfig, bootstrap: Sequence[str]) -> bool:
         """Apply a changed configuration; return whether it means another DHT.
 
         Mode and limits change at once; known nodes, stored items and running lookups stay. But another
@@ -169,7 +169,7 @@ class Dht:
         """Refresh the routing tables and our public address, because our interfaces have changed."""
         self._public.clear()
         for is_v6 in self._cores:
-            self._feed(is_v6, NetworkChanged())
+            self._feed(is_v6, InterfacesChanged())
 
     def look_around(self) -> None:
         """Query a few nodes to see whether they answer."""

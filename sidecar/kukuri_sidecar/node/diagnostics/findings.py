@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from kukuri_sidecar.figures import Components
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.topics.info import TopicInfo
+from kukuri_sidecar.node.topics.info import TopicStatus
 from kukuri_sidecar.wire.addr import SocketAddr
 
 
@@ -96,7 +96,7 @@ class Snapshot:
 
     config: Config
     components: Components
-    topics: tuple[TopicInfo, ...]
+    topics: tuple[TopicStatus, ...]
     connected: int
     inbound: int
     dht_requests_served: int

@@ -21,7 +21,13 @@ from kukuri_sidecar.node.discovery.provider import (
     disclosure_of,
     found_event,
 )
-from kukuri_sidecar.node.discovery.publisher import OwnData, Publication, Published, Publisher, Publishing
+from kukuri_sidecar.node.discovery.publisher import (
+    OwnData,
+    Publication,
+    Publishing,
+    RecordPublisher,
+    SinkDisclosure,
+)
 from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
@@ -72,7 +78,7 @@ class Source:
 class _Running:
     source: Source
     provider: DiscoveryProvider
-    publisher: Publisher | None
+    publisher: RecordPublisher | None
     unwanted: anyio.Event = field(default_factory=anyio.Event)
     has_successor: bool = False  # another provider publishes our newer record in the same place
 
@@ -142,7 +148,7 @@ class Discovery:
         """Return the running provider of this name."""
         return next((one.provider for one in self._running if one.provider.name == name), None)
 
-    def disclosed(self) -> tuple[list[Published], list[str]]:
+    def disclosed(self) -> tuple[list[SinkDisclosure], list[str]]:
         """Return what each sink discloses about us, and who observes our lookups (as text)."""
         seen = [disclosure_of(one.provider).observable for one in self._running]
         return [one.disclosed() for one in self._publishers], [text for text in seen if text]
@@ -207,7 +213,7 @@ class Discovery:
         chosen = [one for one in self._publishers if sinks is None or one.name in sinks]
         results: dict[str, Publication] = {}
 
-        async def publish(publisher: Publisher) -> None:
+        async def publish(publisher: RecordPublisher) -> None:
             results[publisher.name] = await publisher.publish()
 
         async with anyio.create_task_group() as tasks:
@@ -223,7 +229,7 @@ class Discovery:
         self.last_latency_ms = latencies.last_ms
 
     @property
-    def _publishers(self) -> list[Publisher]:
+    def _publishers(self) -> list[RecordPublisher]:
         return [one.publisher for one in self._running if one.publisher]
 
     def _make(self, source: Source) -> _Running:
@@ -231,7 +237,7 @@ class Discovery:
         if source.publishing is None:
             return _Running(source, provider, None)
         assert isinstance(provider, Sink)  # noqa: S101 - sources.py pairs them
-        publisher = Publisher(
+        publisher = RecordPublisher(
             provider,
             source.publishing,
             self._own_data,

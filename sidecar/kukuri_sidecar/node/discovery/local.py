@@ -18,16 +18,16 @@ from kukuri_sidecar.node.states import LocalFacts
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.local.responder import (
-    Datagram,
-    Found,
-    Gone,
+    AnnounceRecord,
+    EndpointFound,
+    EndpointGone,
     Introduce,
     LocalCore,
     LocalEffect,
     LocalInput,
     Look,
-    Say,
-    Send,
+    MulticastReceived,
+    SendMulticast,
 )
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -99,7 +99,7 @@ class LocalNetwork:
             self._is_running = anyio.Event()
             if self._nearby.announcer is self:  # otherwise a successor already announces our record
                 self._nearby.announcer = None
-                self._feed(Say(None))
+                self._feed(AnnounceRecord(None))
             self._timer_queue.cancel(self)
             self._timer_queue.cancel(("tags", self))
             self._multicast.close()
@@ -179,10 +179,10 @@ class LocalNetwork:
             record = LocalRecord(
                 self._own_id, self._data.addresses, self._data.relay_urls[:1], self._nearby.tags()
             )
-        self._feed(Say(record))
+        self._feed(AnnounceRecord(record))
 
     def _received(self, data: bytes, sender: str) -> None:
-        self._feed(Datagram(data, sender))
+        self._feed(MulticastReceived(data, sender))
 
     def _feed(self, event: LocalInput) -> None:
         now = anyio.current_time()
@@ -197,15 +197,15 @@ class LocalNetwork:
     def _perform(self, effects: Sequence[LocalEffect]) -> None:
         for effect in effects:
             match effect:
-                case Send(data, is_ipv6):
+                case SendMulticast(data, is_ipv6):
                     self._reached = self._multicast.send(data, is_ipv6)
                     if is_question(data):
                         self._tally.asked()
                         if not self._reached:
                             self._tally.missed(self.name, Offline.kind)
-                case Found(record):
+                case EndpointFound(record):
                     self._found(record)
-                case Gone(endpoint_id):
+                case EndpointGone(endpoint_id):
                     self._nearby.gone(endpoint_id)
 
     def _found(self, record: LocalRecord) -> None:

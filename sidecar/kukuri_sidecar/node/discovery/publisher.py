@@ -54,7 +54,7 @@ class Publishing:
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class SinkDisclosure:
     """What one sink discloses. ``effective`` is the narrowest policy that covers our current addresses."""
 
     sink: str
@@ -66,7 +66,7 @@ class Published:
     kept_s: float | None
 
 
-class Publisher:
+class RecordPublisher:
     """Schedule of one sink. ``own_data`` returns what a policy permits at the moment, possibly nothing."""
 
     def __init__(
@@ -112,12 +112,12 @@ class Publisher:
             for event in asked:
                 event.set()
 
-    def disclosed(self) -> Published:
+    def disclosed(self) -> SinkDisclosure:
         """Return what the sink knows about us, judged by what was sent to it."""
         disclosure = disclosure_of(self._sink)
         policy = self._publishing.policy
         data, sent_ms = self._sent or (None, None)
-        return Published(
+        return SinkDisclosure(
             sink=self.name,
             policy=policy,
             effective=policy_of(self._own_data(policy)),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from kukuri_sidecar.node.config.fields import Scheme
-from kukuri_sidecar.node.discovery.publisher import Published
+from kukuri_sidecar.node.discovery.publisher import SinkDisclosure
 from kukuri_sidecar.node.insight.insight import NodeView
 from kukuri_sidecar.wire.ids import TopicId
 
@@ -19,7 +19,7 @@ RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay
 class Privacy:
     """``topics`` lists all joined topics, each with the rendezvous schemes that it uses at present."""
 
-    published: tuple[Published, ...]
+    published: tuple[SinkDisclosure, ...]
     observable: tuple[str, ...]
     topics: tuple[tuple[TopicId, tuple[Scheme, ...]], ...]
 

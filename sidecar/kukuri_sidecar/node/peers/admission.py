@@ -28,7 +28,7 @@ Enter = Callable[[Connection], ConnectionUser]
 _log = logging.getLogger(__name__)
 
 
-class Admission:
+class PeerAdmission:
     """Decides on inbound connections of unknown peers. Call ``open`` before the first connection."""
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:

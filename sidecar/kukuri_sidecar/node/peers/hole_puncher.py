@@ -18,7 +18,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.discovery.provider import worth_a_dial
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.proto.quic.punching import Punching, PunchPing, Say, Step
+from kukuri_sidecar.proto.quic.punching import Punching, PunchPing, SendAddresses, Step
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
@@ -96,14 +96,14 @@ class HolePuncher:
     def _begin_anew(self) -> None:
         for connection in list(self._punchings):
             if connection.inbound:
-                self._say(connection, Say(NUDGE, is_answer=False))
+                self._say(connection, SendAddresses(NUDGE, is_answer=False))
             else:
                 self.begin(connection)
 
     def _take(self, connection: Connection, steps: Iterable[Step]) -> None:
         for step in steps:
             match step:
-                case Say():
+                case SendAddresses():
                     self._say(connection, step)
                 case PunchPing(addresses):
                     connection.try_addresses(addresses, is_mutual=True)
@@ -114,7 +114,7 @@ class HolePuncher:
                 lambda now: self._take(connection, punching.on_deadline(now)),
             )
 
-    def _say(self, connection: Connection, step: Say) -> None:
+    def _say(self, connection: Connection, step: SendAddresses) -> None:
         addresses = tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
         message = HolePunchMessage(step.number, step.is_answer, None, addresses)
         connection.send_note(encode_whereabouts(message))

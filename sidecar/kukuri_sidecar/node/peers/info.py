@@ -27,7 +27,7 @@ class ConnectedPeer:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerInfo:
+class PeerStatus:
     """One row of ``peer.list``; times are Unix milliseconds."""
 
     endpoint_id: EndpointId
@@ -53,7 +53,7 @@ def describe(
     origins: tuple[str, ...],
     topics: tuple[TopicId, ...],
     instants: Instants,
-) -> PeerInfo:
+) -> PeerStatus:
     """Return the peer's row. ``origins``: sources that named it; ``topics``: where it is our neighbour."""
     connection = peer.connections[-1] if peer.connections else None
     state: PeerState | Literal["blocked"]
@@ -65,7 +65,7 @@ def describe(
         state = PeerState.CONNECTING if peer.dial else PeerState.DISCONNECTED
     now = anyio.current_time()
     waits = peer.retry_at > now and not connection
-    return PeerInfo(
+    return PeerStatus(
         endpoint_id=endpoint_id,
         state=state,
         origins=origins,

@@ -23,12 +23,12 @@ from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
-from kukuri_sidecar.node.peers.admission import Admission
+from kukuri_sidecar.node.peers.admission import PeerAdmission
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
-from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerInfo, describe, rtt_ms
+from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, rtt_ms
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
 from kukuri_sidecar.node.peers.path_upgrades import PathUpgrades
 from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
@@ -71,7 +71,7 @@ class PeerPool(Service):
         self.on_opinion: Signal[[]] = Signal()  # after every change of refused or pinned peers
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
-        self.admission = Admission(config, lambda: self._eviction.taken)
+        self.admission = PeerAdmission(config, lambda: self._eviction.taken)
         self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
         self._upgrades = PathUpgrades(
             config=config,
@@ -383,7 +383,7 @@ class PeerPool(Service):
                 drop_forgotten(self._peers, endpoint_id, peer)
         return bool(connections)
 
-    def list(self) -> Sequence[PeerInfo]:
+    def list(self) -> Sequence[PeerStatus]:
         """Return every peer that was dialled, is connected, has a setting or was named by some source."""
         known = dict.fromkeys([*self._peers, *self.book.known(), *self.opinions.all()])
         return [

@@ -12,7 +12,7 @@ from kukuri_sidecar import __version__
 from kukuri_sidecar.common_types import API_VERSION, Address, AddressSource
 from kukuri_sidecar.events import NodeChangedEvent
 from kukuri_sidecar.net.interfaces import local_addresses
-from kukuri_sidecar.net.network_watch import Change, watch
+from kukuri_sidecar.net.network_watch import SystemChange, watch
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
@@ -54,11 +54,11 @@ class LocalEndpoint(Service):
         """Report the addresses that result from the new configuration."""
         self.check()
 
-    def check(self, cause: Change = Change.ADDRESSES) -> None:
+    def check(self, cause: SystemChange = SystemChange.ADDRESSES) -> None:
         """Compare addresses and relay with the last call, and report what differs."""
         before, self._interfaces = self._interfaces, local_addresses()
         change = NetworkChange(0)
-        if self._interfaces != before or cause is not Change.ADDRESSES:
+        if self._interfaces != before or cause is not SystemChange.ADDRESSES:
             change |= NetworkChange.MOVED
             self.is_udp_blocked = False  # that was observed in the old network
         if not set(before) <= set(self._interfaces):

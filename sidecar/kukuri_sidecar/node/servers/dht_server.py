@@ -21,7 +21,7 @@ from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.core import Rng, sample
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.saved import SavedNode
 from kukuri_sidecar.proto.dht.secure_id import make_node_id
@@ -37,9 +37,9 @@ FIRST_CONTACTS = 8  # a new node of a network starts with this many near and thi
 SUBNETS = 250  # /24s of 127.1.0.0/16 that the nodes of a network are spread over
 NETWORK_HOST = "127.0.0.1"  # with this bind address, a network is spread over all of loopback
 
-PUBLIC = DhtConfig(mode="server", serve_bytes_per_s=256_000.0)  # for about 1,000 queries a second
+PUBLIC = DhtCoreConfig(mode="server", serve_bytes_per_s=256_000.0)  # for about 1,000 queries a second
 # The nodes of a local network may all share one address, so the limits for each address must be high.
-LOCAL = DhtConfig(
+LOCAL = DhtCoreConfig(
     mode="server",
     queries_per_s=20_000.0,
     host_per_s=1_000,
@@ -91,7 +91,7 @@ class DhtServer:
         self._options = options
         self._rng = rng
         self._timer_queue = TimerQueue()
-        self._members: list[_Member] = []
+        self._members: list[_HostedNode] = []
         self._delay_s = 0.0  # 0 until the network has formed
         self._late: deque[tuple[float, UdpSocket, Sequence[Datagram]]] = deque()
 
@@ -99,7 +99,7 @@ class DhtServer:
         """Bind every socket. If one fails, none stays bound, and OSError has its address as ``filename``."""
         try:
             for index in range(self._options.nodes):
-                self._members.append(_Member(UdpSocket(self._place(index), UdpCounters())))
+                self._members.append(_HostedNode(UdpSocket(self._place(index), UdpCounters())))
         except OSError:
             self._close()
             raise
@@ -181,7 +181,7 @@ class DhtServer:
         )
 
 
-class _Member:
+class _HostedNode:
     """One DHT node."""
 
     def __init__(self, udp: UdpSocket) -> None:

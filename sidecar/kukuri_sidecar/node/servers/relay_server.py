@@ -19,7 +19,7 @@ from kukuri_sidecar.net.websocket import READ_BYTES, WebSocket, WebSocketEnded
 from kukuri_sidecar.node.config.meaning import parse_bind
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.relay.server import Close, Effect, RelayTable, Send
+from kukuri_sidecar.proto.relay.server import Close, Effect, RelayTable, SendToClient
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL
 
@@ -51,7 +51,7 @@ def check_options(*, bind: str, max_clients: int, bytes_per_s: int) -> RelayOpti
     return RelayOptions(parse_bind(bind, "bind"), max_clients, bytes_per_s)
 
 
-class _Client:
+class _ClientSocket:
     """One client's WebSocket and its send queues."""
 
     def __init__(self, websocket: WebSocket) -> None:
@@ -62,7 +62,7 @@ class _Client:
         self._is_last = False
         self._work = anyio.Event()
 
-    def put(self, effect: Send) -> None:
+    def put(self, effect: SendToClient) -> None:
         (self._datagrams if effect.is_datagram else self._answers).append(effect.message)
         self._work.set()
 
@@ -92,7 +92,7 @@ class RelayServer:
     def __init__(self, options: RelayOptions, rng: Rng) -> None:
         self._options = options
         self._table = RelayTable(rng, options.max_clients)
-        self._clients: dict[_Client, None] = {}
+        self._clients: dict[_ClientSocket, None] = {}
         self._server = HttpServer(
             options.bind,
             self._answer,
@@ -152,7 +152,7 @@ class RelayServer:
         websocket = WebSocket(
             read, write, is_client=False, max_message_bytes=MAX_FRAME_BYTES, leftover=leftover
         )
-        client = _Client(websocket)
+        client = _ClientSocket(websocket)
         self._clients[client] = None
         try:
             async with anyio.create_task_group() as tasks:
@@ -163,7 +163,7 @@ class RelayServer:
             self._perform(self._table.closed(client))
         await websocket.close()
 
-    async def _talk(self, client: _Client, tasks: TaskGroup) -> None:
+    async def _talk(self, client: _ClientSocket, tasks: TaskGroup) -> None:
         tasks.start_soon(client.write)
         self._perform(self._table.opened(client))
         rate = self._options.bytes_per_s
@@ -184,7 +184,7 @@ class RelayServer:
     def _perform(self, effects: list[Effect]) -> None:
         for effect in effects:
             match effect:
-                case Send(to=_Client() as client):
+                case SendToClient(to=_ClientSocket() as client):
                     client.put(effect)
-                case Close(connection=_Client() as client):
+                case Close(connection=_ClientSocket() as client):
                     client.finish()

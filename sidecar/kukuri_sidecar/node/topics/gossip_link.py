@@ -85,7 +85,7 @@ class _Outgoing:
 
 
 @dataclass
-class _Batch:
+class _FrameBatch:
     frames: list[bytes] = field(default_factory=list)
     receipts: list[Receipt] = field(default_factory=list)
     is_last: bool = False
@@ -138,7 +138,7 @@ class GossipLink:
             set()
         )  # streams on which the peer sent Disconnect; never iterated, so the order does not matter
         self._outgoing: dict[TopicId, _Outgoing] = {}
-        self._batches: dict[TopicId, _Batch] = {}
+        self._batches: dict[TopicId, _FrameBatch] = {}
         self._unacked: list[
             tuple[int, int, Receipt]
         ] = []  # (stream, offset that must be acknowledged, receipt)
@@ -269,7 +269,7 @@ class GossipLink:
         self._window_bytes -= len(frame)
         if self._bandwidth.is_up_capped:
             self._bandwidth.promise(len(frame), anyio.current_time())
-        batch = self._batches.setdefault(topic_id, _Batch())
+        batch = self._batches.setdefault(topic_id, _FrameBatch())
         batch.frames.append(frame)
         batch.is_last = is_last
         batch.receipts += receipts
@@ -279,7 +279,7 @@ class GossipLink:
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
-    def _write(self, topic_id: TopicId, batch: _Batch) -> tuple[_Outgoing, int] | None:
+    def _write(self, topic_id: TopicId, batch: _FrameBatch) -> tuple[_Outgoing, int] | None:
         """Write a batch; return the stream and the number of bytes, None when the batch was dropped."""
         data = b"".join(batch.frames)
         outgoing = self._outgoing.get(topic_id)

@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
 @dataclass(frozen=True, slots=True)
-class TopicInfo:
+class TopicStatus:
     """One row of ``topic.list``; times are Unix milliseconds."""
 
     topic_id: TopicId
@@ -44,10 +44,10 @@ def describe(
     connected: Container[EndpointId],
     instants: Instants,
     now: float,
-) -> TopicInfo:
+) -> TopicStatus:
     """Return the topic's row. ``paths``: of its neighbours; ``bootstrap``: peers that the host named."""
     supervisor = topic.join
-    return TopicInfo(
+    return TopicStatus(
         topic_id=topic.topic_id,
         name=topic.name,
         state=TopicState.PAUSED if is_paused else supervisor.state,

@@ -68,7 +68,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     Gossip,
     GossipMessage,
     IHave,
-    PeerInfo,
+    PeerWithData,
     Shuffle,
     ShuffleReply,
     decode,
@@ -552,7 +552,7 @@ class Swarm:
                 return ShuffleReply(self._valid(nodes))
         return message
 
-    def _valid(self, nodes: tuple[PeerInfo, ...]) -> tuple[PeerInfo, ...]:
+    def _valid(self, nodes: tuple[PeerWithData, ...]) -> tuple[PeerWithData, ...]:
         looked_at = nodes[:MAX_NODES_PER_MESSAGE]  # a check costs 45 us
         valid = tuple(node for node in looked_at if is_valid_endpoint_id(node.endpoint_id))
         self.counters.invalid_ids += len(looked_at) - len(valid)

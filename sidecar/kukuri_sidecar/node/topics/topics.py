@@ -26,7 +26,7 @@ from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.deliveries import Deliveries
 from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
-from kukuri_sidecar.node.topics.info import TopicInfo, describe
+from kukuri_sidecar.node.topics.info import TopicStatus, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, Receipt, Receipts
 from kukuri_sidecar.node.topics.publisher import Published, Publisher
@@ -227,7 +227,7 @@ class Topics(Service):
             confirm=confirm,
         )
 
-    def list(self, topic_ids: Sequence[TopicId] | None) -> list[TopicInfo]:
+    def list(self, topic_ids: Sequence[TopicId] | None) -> list[TopicStatus]:
         """Describe the joined and paused topics, or those of them that are in ``topic_ids``."""
         known = self._topics | self._paused
         now = anyio.current_time()
@@ -510,7 +510,7 @@ class Topics(Service):
             raise UnknownTopic("this topic is not joined")
         return topic
 
-    def _info(self, topic: JoinedTopic, now: float) -> TopicInfo:
+    def _info(self, topic: JoinedTopic, now: float) -> TopicStatus:
         connections = filter(None, map(self._peers.connection, topic.join.neighbors))
         return describe(
             topic,

@@ -12,13 +12,13 @@ from math import inf
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.closest_cache import ClosestCache
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtCounters
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.events import Ending, LookupFinished, LookupId, LookupReport, WriteOutcome
 from kukuri_sidecar.proto.dht.inflight import MAX_TRANSACTIONS, Fate, InFlight, Transaction
 from kukuri_sidecar.proto.dht.limits import SendLimits
-from kukuri_sidecar.proto.dht.lookup import Candidate, Goal, Lookup, State
+from kukuri_sidecar.proto.dht.lookup import Candidate, Goal, Lookup, QueryState
 from kukuri_sidecar.proto.dht.network_size import NetworkSize
 from kukuri_sidecar.proto.dht.outbox import EngineOutbox
 from kukuri_sidecar.proto.dht.routing_table import RoutingTable
@@ -67,7 +67,7 @@ class Wrote:
     write: Write
 
 
-class Client:
+class DhtClient:
     """The querying half of a node."""
 
     __slots__ = (
@@ -88,7 +88,12 @@ class Client:
     )  # fmt: skip
 
     def __init__(
-        self, config: DhtConfig, table: RoutingTable, outbox: EngineOutbox, counters: DhtCounters, rng: Rng
+        self,
+        config: DhtCoreConfig,
+        table: RoutingTable,
+        outbox: EngineOutbox,
+        counters: DhtCounters,
+        rng: Rng,
     ) -> None:
         self.config = config
         self.is_read_only = True
@@ -269,7 +274,7 @@ class Client:
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
             candidate.asked_again = True
             operation.lookup.questions += 1
-            question = krpc.FindNode(operation.task.target, krpc.Want.NOTHING)
+            question = krpc.FindNodeQuery(operation.task.target, krpc.Want.NOTHING)
             self._send(candidate.addr, info, question, Asked(operation, candidate), now)
 
     def _late(self, transaction: Transaction, fate: Fate, now: float) -> None:
@@ -291,7 +296,7 @@ class Client:
 
         The closest nodes should store the item, and the first datagram may be lost.
         """
-        if not operation.task.is_writing or candidate.is_repeated or candidate.state is not State.SLOW:
+        if not operation.task.is_writing or candidate.is_repeated or candidate.state is not QueryState.SLOW:
             return
         if self._claim(candidate.addr.host, now) <= now:
             candidate.is_repeated = True

@@ -9,7 +9,7 @@ Mode = Literal["auto", "server", "client"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DhtConfig:
+class DhtCoreConfig:
     """Settings of a DHT node. The defaults suit the public network."""
 
     mode: Mode = "auto"

@@ -10,9 +10,9 @@ from typing import assert_never
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.address_vote import MAX_VOTES, AddressVote
-from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, SEEDS, Client
+from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, SEEDS, DhtClient
 from kukuri_sidecar.proto.dht.closest_cache import MAX_TARGETS
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtCounters
 from kukuri_sidecar.proto.dht.distance import ID_BITS, key_of, node_id_of
 from kukuri_sidecar.proto.dht.events import (
@@ -27,11 +27,11 @@ from kukuri_sidecar.proto.dht.events import (
     GetImmutable,
     GetMutable,
     GetPeers,
+    InterfacesChanged,
     LookupFinished,
     LookupId,
     LookupReport,
     ModeChanged,
-    NetworkChanged,
     NodeIdChanged,
     OtherFamilyHeard,
     Policy,
@@ -54,7 +54,7 @@ from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES, SavedNode
 from kukuri_sidecar.proto.dht.secure_id import is_secure, make_node_id
 from kukuri_sidecar.proto.dht.storage import Storage
 from kukuri_sidecar.proto.dht.tasks import ItemTask, PeersTask, Task, ValueTask, WalkTask
-from kukuri_sidecar.proto.dht.upkeep import Check, LookUpOwnId, RefreshBucket, Try, Upkeep
+from kukuri_sidecar.proto.dht.upkeep import CheckContact, LookUpOwnId, RefreshBucket, Try, Upkeep
 from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target
@@ -98,7 +98,7 @@ class Engine:
         self,
         *,
         is_v6: bool,
-        config: DhtConfig,
+        config: DhtCoreConfig,
         bootstrap: Sequence[SocketAddr],
         saved: SavedNode | None,
         storage: Storage,
@@ -114,7 +114,7 @@ class Engine:
         self.table = RoutingTable(node_id, config.contacts_per_host)
         self.storage = storage
         self._outbox = EngineOutbox()
-        self._client = Client(config, self.table, self._outbox, self.counters, rng)
+        self._client = DhtClient(config, self.table, self._outbox, self.counters, rng)
         server = QueryResponder(config, self.table, storage, is_v6, rng)
         self._registry = QueryHandler(config, self.table, server, self._client, self._outbox, self.counters)
         self._vote = AddressVote()
@@ -182,7 +182,7 @@ class Engine:
             case PublicAddressSeen(addr):
                 self._vote.settle(addr)
                 self._moved(now)
-            case NetworkChanged():
+            case InterfacesChanged():
                 self._network_changed(now)
             case ProbeConnectivity():
                 self._look_around(now)
@@ -215,7 +215,7 @@ class Engine:
                     self._walk_home(now)
                 case RefreshBucket(index):
                     self._walk_into(index, now)
-                case Check(contact):
+                case CheckContact(contact):
                     self._client.ping(contact.info.addr, contact.info, None, now)
                 case Try(info):
                     self._client.ping(info.addr, info, None, now)
@@ -392,7 +392,7 @@ class Engine:
         for addr in self._bootstrap[: max(0, MAX_LOOKS - len(contacts))]:
             self._client.ping(addr, None, None, now)
 
-    def _reconfigure(self, config: DhtConfig, now: float) -> None:
+    def _reconfigure(self, config: DhtCoreConfig, now: float) -> None:
         self._config = self._client.config = self._registry.config = self._registry.server.config = config
         self._client.limits.configure(config)
         self._registry.limits.configure(config)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NewType, TypeAlias
 
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bencode import Encoded
 from kukuri_sidecar.wire.compact import NodeInfo
@@ -167,7 +167,7 @@ class PublicAddressSeen:
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkChanged:
+class InterfacesChanged:
     """Interfaces or addresses changed, so what was learnt about the old network is discarded."""
 
 
@@ -180,7 +180,7 @@ class ProbeConnectivity:
 class Reconfigure:
     """Apply another configuration at once. Stored data and running queries stay, if the new limits allow."""
 
-    config: DhtConfig
+    config: DhtCoreConfig
 
 
 Command: TypeAlias = (
@@ -188,7 +188,9 @@ Command: TypeAlias = (
 )
 """Starts a look-up."""
 
-Control: TypeAlias = Cancel | AddNodes | PublicAddressSeen | NetworkChanged | ProbeConnectivity | Reconfigure
+Control: TypeAlias = (
+    Cancel | AddNodes | PublicAddressSeen | InterfacesChanged | ProbeConnectivity | Reconfigure
+)
 
 DhtInput: TypeAlias = Datagram | Command | Control
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from math import inf
 
 from kukuri_sidecar.proto.buckets import TokenBucket
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 
 SHORT_S = 1.0
 LONG_S = 10.0
@@ -26,12 +26,12 @@ class SendLimits:
 
     __slots__ = ("_bucket", "_config", "_sent", "_sweep_at")
 
-    def __init__(self, config: DhtConfig) -> None:
+    def __init__(self, config: DhtCoreConfig) -> None:
         self._sent: dict[str, list[float]] = {}  # host -> the times of the last ``host_per_10_s`` datagrams
         self._sweep_at = inf
         self.configure(config)
 
-    def configure(self, config: DhtConfig) -> None:
+    def configure(self, config: DhtCoreConfig) -> None:
         """Apply new limits. Datagrams already sent still count."""
         self._config = config
         self._bucket = TokenBucket(config.queries_per_s, config.queries_per_s)
@@ -92,13 +92,13 @@ class ServeLimits:
 
     __slots__ = ("_blocked", "_bytes", "_config", "_counts", "_window_ends")
 
-    def __init__(self, config: DhtConfig) -> None:
+    def __init__(self, config: DhtCoreConfig) -> None:
         self._counts: dict[str, int] = {}
         self._window_ends = -inf
         self._blocked: dict[str, float] = {}
         self.configure(config)
 
-    def configure(self, config: DhtConfig) -> None:
+    def configure(self, config: DhtCoreConfig) -> None:
         """Apply new limits. Blocked addresses stay blocked."""
         self._config = config
         self._bytes = TokenBucket(config.serve_bytes_per_s, 3 * config.serve_bytes_per_s)

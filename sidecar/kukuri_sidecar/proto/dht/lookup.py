@@ -26,7 +26,7 @@ MAX_NODES_PER_ANSWER = 20  # the Rust crate mainline sends 20, other implementat
 _UNKNOWN_DISTANCE = 1 << ID_BITS  # of a bootstrap node, whose id is not known yet
 
 
-class State(Enum):
+class QueryState(Enum):
     """Progress of the query to a candidate."""
 
     FRESH = auto()
@@ -53,7 +53,7 @@ class Candidate:
         """Number of hops that led to this node."""
         self.network: str | None = None
         """The node's public network; a look-up takes only one candidate from each."""
-        self.state = State.FRESH
+        self.state = QueryState.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
         """The seq of the item that it stores at the target."""
@@ -140,7 +140,7 @@ class Lookup:
         if self._one_per_network and not is_local(addr.host):
             candidate.network = network_of(addr.host)
             holder = self._networks.get(candidate.network)
-            if holder is not None and holder.state is not State.FAILED:
+            if holder is not None and holder.state is not QueryState.FAILED:
                 return
             self._networks[candidate.network] = candidate
         self._addrs[addr] = None
@@ -160,14 +160,14 @@ class Lookup:
         self.wake_at = inf
         for candidate in self._order:
             state = candidate.state
-            if state is State.ANSWERED:
+            if state is QueryState.ANSWERED:
                 answered += 1
                 if self._is_enough(candidate, answered, regions):
                     break
-            elif state is State.ASKED:
+            elif state is QueryState.ASKED:
                 under_way += 1
                 blocked = True
-            elif state is State.FRESH:
+            elif state is QueryState.FRESH:
                 if self.questions >= self._goal.max_questions:
                     continue
                 blocked = True
@@ -176,7 +176,7 @@ class Lookup:
                 if (at := claim(candidate.addr.host)) > now:
                     self.wake_at = min(self.wake_at, at)
                     continue
-                candidate.state = State.ASKED
+                candidate.state = QueryState.ASKED
                 under_way += 1
                 self.questions += 1
                 chosen.append(candidate)
@@ -188,8 +188,8 @@ class Lookup:
 
     def answered(self, candidate: Candidate, info: NodeInfo, nodes: Iterable[NodeInfo]) -> None:
         """Process an answer, which may be late. The node has the identity ``info`` and reported ``nodes``."""
-        self.answers += candidate.state is not State.ANSWERED and not candidate.asked_again
-        candidate.state = State.ANSWERED
+        self.answers += candidate.state is not QueryState.ANSWERED and not candidate.asked_again
+        candidate.state = QueryState.ANSWERED
         if info != candidate.info:  # a bootstrap node, or a node that changed its id
             at = self._order.index(candidate)
             del self._order[at], self._distances[at]
@@ -207,30 +207,30 @@ class Lookup:
 
     def slowed(self, candidate: Candidate) -> None:
         """Mark a candidate that did not answer in time. It may still answer."""
-        if candidate.state is State.ASKED:
-            candidate.state = State.ANSWERED if candidate.asked_again else State.SLOW
+        if candidate.state is QueryState.ASKED:
+            candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.SLOW
 
     def failed(self, candidate: Candidate) -> None:
         """Mark a candidate that sent an error, or whose query timed out for good."""
-        if candidate.state is not State.ANSWERED:
-            candidate.state = State.ANSWERED if candidate.asked_again else State.FAILED
+        if candidate.state is not QueryState.ANSWERED:
+            candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.FAILED
 
     def reopen(self, candidate: Candidate) -> None:
         """Mark an answered candidate as queried again. Whatever the result, it counts as answered."""
-        candidate.state = State.ASKED
+        candidate.state = QueryState.ASKED
         candidate.asked_again = True
         self.questions += 1
 
     def closest(self, count: int) -> list[Candidate]:
         """Return up to ``count`` nodes that answered, closest first."""
-        return [candidate for candidate in self._order if candidate.state is State.ANSWERED][:count]
+        return [candidate for candidate in self._order if candidate.state is QueryState.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
         """Return the closest nodes that answered, as many as the goal requires, closest first."""
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:
-            if candidate.state is State.ANSWERED:
+            if candidate.state is QueryState.ANSWERED:
                 found.append(candidate)
                 if self._is_enough(candidate, len(found), regions):
                     break
@@ -249,7 +249,7 @@ class Lookup:
         )
 
     def _has_slow(self) -> bool:
-        return any(candidate.state is State.SLOW for candidate in self._order)
+        return any(candidate.state is QueryState.SLOW for candidate in self._order)
 
     def _insert(self, candidate: Candidate) -> None:
         at = bisect_right(self._distances, candidate.distance)
@@ -259,7 +259,7 @@ class Lookup:
     def _forget_farthest(self) -> None:
         for at in range(len(self._order) - 1, -1, -1):
             candidate = self._order[at]
-            if candidate.state in (State.FRESH, State.FAILED):
+            if candidate.state in (QueryState.FRESH, QueryState.FAILED):
                 del self._order[at], self._distances[at]
                 if candidate.network is not None and self._networks.get(candidate.network) is candidate:
                     del self._networks[candidate.network]

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtStatus
 from kukuri_sidecar.proto.dht.engine import Engine
 from kukuri_sidecar.proto.dht.events import (
@@ -24,7 +24,7 @@ from kukuri_sidecar.proto.dht.events import (
     Datagram,
     DhtEffect,
     DhtInput,
-    NetworkChanged,
+    InterfacesChanged,
     ProbeConnectivity,
     PublicAddressSeen,
     Reconfigure,
@@ -50,12 +50,12 @@ class DhtCore:
         *,
         is_v6: bool,
         rng: Rng,
-        config: DhtConfig | None = None,
+        config: DhtCoreConfig | None = None,
         bootstrap: Sequence[SocketAddr] = (),
         saved: SavedNode | None = None,
         storage: Storage | None = None,
     ) -> None:
-        config = config or DhtConfig()
+        config = config or DhtCoreConfig()
         self._engine = Engine(
             is_v6=is_v6,
             config=config,
@@ -79,7 +79,7 @@ class DhtCore:
                 Cancel()
                 | AddNodes()
                 | PublicAddressSeen()
-                | NetworkChanged()
+                | InterfacesChanged()
                 | ProbeConnectivity()
                 | Reconfigure()
             ):

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kukuri_sidecar.proto.dht.client import Client
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.client import DhtClient
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtCounters
 from kukuri_sidecar.proto.dht.limits import MAX_BLOCKED, MAX_SOURCES, ServeLimits
 from kukuri_sidecar.proto.dht.outbox import EngineOutbox
@@ -51,10 +51,10 @@ class QueryHandler:
 
     def __init__(
         self,
-        config: DhtConfig,
+        config: DhtCoreConfig,
         table: RoutingTable,
         server: QueryResponder,
-        client: Client,
+        client: DhtClient,
         outbox: EngineOutbox,
         counters: DhtCounters,
     ) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple, assert_never
 
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.routing_table import RoutingTable
 from kukuri_sidecar.proto.dht.storage import Storage, StoredItem
@@ -77,7 +77,7 @@ class QueryResponder:
     __slots__ = ("_is_v6", "_rng", "_storage", "_table", "_tokens", "config")
 
     def __init__(
-        self, config: DhtConfig, table: RoutingTable, storage: Storage, is_v6: bool, rng: Rng
+        self, config: DhtCoreConfig, table: RoutingTable, storage: Storage, is_v6: bool, rng: Rng
     ) -> None:
         self.config = config
         self._table = table
@@ -89,11 +89,11 @@ class QueryResponder:
     def proves(self, args: krpc.Args, host: str, now: float) -> bool:
         """Say whether the query has a valid token, which proves that ``host`` is not forged."""
         match args:
-            case krpc.AnnouncePeer(info_hash, _, _, token):
+            case krpc.AnnouncePeerQuery(info_hash, _, _, token):
                 return self._tokens.is_valid(token, host, info_hash, now)
-            case krpc.PutMutable(item, token, _):
+            case krpc.PutMutableQuery(item, token, _):
                 return self._tokens.is_valid(token, host, item.target, now)
-            case krpc.PutImmutable(value, token):
+            case krpc.PutImmutableQuery(value, token):
                 return self._tokens.is_valid(token, host, immutable_target(value), now)
             case krpc.Get(target, _, _, bytes() as token):
                 return self._tokens.is_valid(token, host, target, now)
@@ -111,9 +111,9 @@ class QueryResponder:
         match args:
             case krpc.Ping():
                 pass
-            case krpc.FindNode(target, want):
+            case krpc.FindNodeQuery(target, want):
                 response = self._with_nodes(response, parts, target, want)
-            case krpc.GetPeers():
+            case krpc.GetPeersQuery():
                 response = self._with_peers(response, parts, args, sender, now)
             case krpc.Get(target, seq, want, _):
                 stored = self._storage.items.get(target, now)
@@ -123,7 +123,7 @@ class QueryResponder:
                 response = self._with_nodes(response, parts, target, want)
             case krpc.SampleInfohashes(target, want):
                 response = self._with_samples(response, parts, target, want)
-            case krpc.AnnouncePeer() | krpc.PutMutable() | krpc.PutImmutable():
+            case krpc.AnnouncePeerQuery() | krpc.PutMutableQuery() | krpc.PutImmutableQuery():
                 code = self._store(args, sender, now) if has_token else ErrorCode.PROTOCOL
                 if code is not None:
                     return refuse(query.tid, code, _TEXTS[code], sender)
@@ -136,19 +136,22 @@ class QueryResponder:
     # --- storing ---------------------------------------------------------------------------------------
 
     def _store(
-        self, args: krpc.AnnouncePeer | krpc.PutMutable | krpc.PutImmutable, sender: SocketAddr, now: float
+        self,
+        args: krpc.AnnouncePeerQuery | krpc.PutMutableQuery | krpc.PutImmutableQuery,
+        sender: SocketAddr,
+        now: float,
     ) -> ErrorCode | None:
         own_id, storage = self._table.own_id, self._storage
         storage.touched(now)
         match args:
-            case krpc.AnnouncePeer(info_hash, port, implied_port, _):
+            case krpc.AnnouncePeerQuery(info_hash, port, implied_port, _):
                 peer = SocketAddr(sender.host, sender.port if implied_port or port is None else port)
                 return storage.peers.announce(info_hash, peer, own_id, now)
-            case krpc.PutMutable(item, _, cas):
+            case krpc.PutMutableQuery(item, _, cas):
                 if not item.is_genuine():
                     return ErrorCode.INVALID_SIGNATURE
                 return storage.items.put_mutable(item, cas, own_id, now)
-            case krpc.PutImmutable(value, _):
+            case krpc.PutImmutableQuery(value, _):
                 return storage.items.put_immutable(immutable_target(value), value, own_id, now)
 
     # --- parts of answers, most important first --------------------------------------------------------
@@ -169,7 +172,7 @@ class QueryResponder:
         return response._replace(nodes=nodes, nodes6=nodes6)
 
     def _with_peers(
-        self, response: Response, parts: _Parts, args: krpc.GetPeers, sender: SocketAddr, now: float
+        self, response: Response, parts: _Parts, args: krpc.GetPeersQuery, sender: SocketAddr, now: float
     ) -> Response:
         """Add the token, then nodes in half of the space, then peers in the rest.
 

@@ -11,7 +11,7 @@ from math import inf
 from typing import NamedTuple
 
 from kukuri_sidecar.proto.core import Rng, sample
-from kukuri_sidecar.proto.dht.config import DhtConfig
+from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bencode import Encoded
@@ -182,7 +182,7 @@ class Storage:
 
     __slots__ = ("_sweep_at", "items", "peers")
 
-    def __init__(self, config: DhtConfig) -> None:
+    def __init__(self, config: DhtCoreConfig) -> None:
         self.items = ItemStore(config.max_items)
         self.peers = PeerStore(config.max_infohashes, config.max_peers_per_infohash, config.max_peers)
         self._sweep_at = inf
@@ -191,7 +191,7 @@ class Storage:
         """Schedule a sweep, because something was stored."""
         self._sweep_at = min(self._sweep_at, now + SWEEP_S)
 
-    def configure(self, config: DhtConfig, own_id: DhtNodeId) -> None:
+    def configure(self, config: DhtCoreConfig, own_id: DhtNodeId) -> None:
         """Apply new limits."""
         self.items.shrink(config.max_items, own_id)
         self.peers.shrink(config.max_infohashes, config.max_peers_per_infohash, config.max_peers, own_id)

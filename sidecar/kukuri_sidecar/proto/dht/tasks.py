@@ -68,7 +68,7 @@ class WalkTask:
 
     def question(self) -> krpc.Args:
         """Return a ``find_node`` query."""
-        return krpc.FindNode(self.target, self._want)
+        return krpc.FindNodeQuery(self.target, self._want)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
         """Return None: one query per node is enough."""
@@ -167,7 +167,7 @@ class ItemTask:
         if self._put is None or candidate.token is None:
             return None
         cas = self._cas if candidate.item_seq is not None else None
-        return krpc.PutMutable(self._put, candidate.token, cas)
+        return krpc.PutMutableQuery(self._put, candidate.token, cas)
 
 
 class ValueTask:
@@ -207,7 +207,7 @@ class ValueTask:
         """Return the put, if there is a value to store and the node sent a token."""
         if self._put is None or candidate.token is None:
             return None
-        return krpc.PutImmutable(self._put, candidate.token)
+        return krpc.PutImmutableQuery(self._put, candidate.token)
 
 
 class PeersTask:
@@ -226,7 +226,7 @@ class PeersTask:
 
     def question(self) -> krpc.Args:
         """Return a ``get_peers`` query."""
-        return krpc.GetPeers(self.target)
+        return krpc.GetPeersQuery(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
         """Return None: one query per node is enough."""
@@ -254,4 +254,4 @@ class PeersTask:
         announce = self._announce
         if announce is None or candidate.token is None:
             return None
-        return krpc.AnnouncePeer(self.target, announce.port, announce.implied_port, candidate.token)
+        return krpc.AnnouncePeerQuery(self.target, announce.port, announce.implied_port, candidate.token)

@@ -34,7 +34,7 @@ class RefreshBucket:
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class CheckContact:
     """Ping a contact that has not answered for a long time."""
 
     contact: Contact
@@ -47,7 +47,7 @@ class Try:
     info: NodeInfo
 
 
-Chore: TypeAlias = LookUpOwnId | RefreshBucket | Check | Try
+Chore: TypeAlias = LookUpOwnId | RefreshBucket | CheckContact | Try
 
 
 class Upkeep:
@@ -98,7 +98,7 @@ class Upkeep:
             stalest = table.stalest()
             if stalest is not None and now >= stalest.check_at:
                 stalest.check_at = now + RECHECK_S
-                return Check(stalest)
+                return CheckContact(stalest)
             self._check_at = max(self._check_at, now + WALK_S if stalest is None else stalest.check_at)
         return None
 

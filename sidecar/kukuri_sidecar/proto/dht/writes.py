@@ -95,7 +95,7 @@ class WriteRound:
     def refused(self, write: Write, code: int) -> None:
         """Process an error."""
         args, candidate = write.args, write.candidate
-        same_seq = isinstance(args, krpc.PutMutable) and candidate.item_seq == args.item.seq
+        same_seq = isinstance(args, krpc.PutMutableQuery) and candidate.item_seq == args.item.seq
         write.open -= 1
         write.is_due = False
         if write.verdict is WriteVerdict.STORED:

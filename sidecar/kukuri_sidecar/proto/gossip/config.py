@@ -137,7 +137,7 @@ class ProbeConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class GossipConfig:
+class GossipCoreConfig:
     """Gossip configuration of one node. A topic can have its own ``max_message_bytes``."""
 
     membership: MembershipConfig = field(default_factory=MembershipConfig)
@@ -152,7 +152,7 @@ class GossipConfig:
             raise LocalProtocolError(f"max_message_bytes is below {MIN_MAX_MESSAGE_BYTES}")
 
 
-UPSTREAM = GossipConfig(
+UPSTREAM = GossipCoreConfig(
     membership=MembershipConfig(
         parallel_requests=False,
         first_refill_s=float("inf"),

@@ -31,7 +31,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     ForwardJoin,
     Join,
     Neighbor,
-    PeerInfo,
+    PeerWithData,
     Priority,
     Shuffle,
     ShuffleReply,
@@ -279,7 +279,7 @@ class HyParView:
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
             data = self._peer_data.get(sender)  # None if the data was too large to keep
-            message = ForwardJoin(PeerInfo(sender, data), self._config.active_walk_hops)
+            message = ForwardJoin(PeerWithData(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
         return True
 
@@ -305,7 +305,7 @@ class HyParView:
                 self._add_passive(peer, data, sender, out)
             onward = pick(self._rng, [p for p in self.active if p != sender])
             if peer not in self._pending and onward is not None:
-                forward = ForwardJoin(PeerInfo(peer, self._checked(data)), hops - 1)
+                forward = ForwardJoin(PeerWithData(peer, self._checked(data)), hops - 1)
                 out.append(Send((onward,), self._topic_id, forward))
 
     def _on_neighbor(
@@ -431,7 +431,7 @@ class HyParView:
             return
         peers = sample(self._rng, [p for p in self.active if p != target], self._config.shuffle_active)
         peers += sample(self._rng, list(self.passive), self._config.shuffle_passive)
-        me = PeerInfo(self._me, self.own_data)
+        me = PeerWithData(self._me, self.own_data)
         nodes = self._fit(peers, 2 + 32 + 1 + 1 + _size(me))  # tags, origin, count, ttl
         message = Shuffle(self._me, (*nodes, me), self._config.shuffle_walk_hops)
         out.append(Send((target,), self._topic_id, message))
@@ -545,13 +545,13 @@ class HyParView:
         likely = dict.fromkeys(self._seeking(now) + named)
         return [peer for peer in likely if peer not in self._pending and peer != skip]
 
-    def _introduce(self, peer: EndpointId, now: float) -> PeerInfo | None:
+    def _introduce(self, peer: EndpointId, now: float) -> PeerWithData | None:
         """Return a refused peer to introduce to ``peer``, as both need a neighbor.
 
         Each one is named only once.
         """
         other = next((seeker for seeker in self._seeking(now) if seeker != peer), None)
-        return None if other is None else PeerInfo(other, self._seekers.take(other))
+        return None if other is None else PeerWithData(other, self._seekers.take(other))
 
     # --- outgoing messages -------------------------------------------------------------------------------
 
@@ -596,7 +596,7 @@ class HyParView:
         out.append(Send((peer,), self._topic_id, Neighbor(priority, self.own_data)))
 
     def _send_disconnect(
-        self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerInfo | None = None
+        self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerWithData | None = None
     ) -> None:
         # A peer that loses us must not run out of contacts (upstream, hyparview.rs:363).
         count = self._config.shuffle_active + self._config.shuffle_passive
@@ -605,7 +605,7 @@ class HyParView:
         out.append(DropPeer(peer, self._topic_id))
 
     def _send_shuffle_reply(
-        self, to: EndpointId, count: int, out: list[GossipEffect], *, first: PeerInfo | None = None
+        self, to: EndpointId, count: int, out: list[GossipEffect], *, first: PeerWithData | None = None
     ) -> None:
         """Send ``count`` known peers.
 
@@ -619,14 +619,14 @@ class HyParView:
         nodes += self._fit(peers, 2 + 1 + sum(map(_size, nodes)))  # tags, count
         out.append(Send((to,), self._topic_id, ShuffleReply(tuple(nodes))))
 
-    def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerInfo, ...]:
+    def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerWithData, ...]:
         """Return as many of ``peers`` with their data as fit into a frame of which ``used`` bytes are taken.
 
         Upstream does not check this: an oversize frame ends its send loop.
         """
         nodes = []
         for peer in peers:
-            node = PeerInfo(peer, self._peer_data.get(peer))
+            node = PeerWithData(peer, self._peer_data.get(peer))
             used += _size(node)
             if used > self._max_body:
                 break
@@ -653,7 +653,7 @@ class HyParView:
             self._peer_data.pop(peer, None)
 
 
-def _size(node: PeerInfo) -> int:
+def _size(node: PeerWithData) -> int:
     """Return the encoded size of ``node``: id, option tag, and length and bytes of its data."""
     if node.data is None:
         return 33

@@ -9,7 +9,7 @@ from typing import assert_never
 
 from kukuri_sidecar.errors import LocalProtocolError
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.gossip.config import GossipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig
 from kukuri_sidecar.proto.gossip.copies import Copies, TakesCopies
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
@@ -81,7 +81,7 @@ class GossipCore:
         me: EndpointId,
         rng: Rng,
         digest: Callable[[bytes], bytes],
-        config: GossipConfig | None = None,
+        config: GossipCoreConfig | None = None,
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
     ) -> None:
@@ -93,7 +93,7 @@ class GossipCore:
         self._rng = rng
         self._digest = digest
         self._accept = accept or _accept_all
-        self._config = config = GossipConfig() if config is None else config
+        self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
         self._past = TopicCounters()  # counters of topics that we left
         self._own_data: bytes | None = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.gossip.config import GossipConfig, MembershipConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.proto.gossip.copies import Copies
 from kukuri_sidecar.proto.gossip.events import (
     DownReason,
@@ -39,7 +39,7 @@ class Topic:
         self,
         me: EndpointId,
         topic_id: TopicId,
-        config: GossipConfig,
+        config: GossipCoreConfig,
         rng: Rng,
         *,
         own_data: bytes | None,

@@ -14,7 +14,7 @@ MAX_PER_SENDER = 8  # endpoints per IP address, as one machine may run several p
 
 
 @dataclass(slots=True)
-class _Entry:
+class _CachedRecord:
     record: LocalRecord
     sender: str
     heard_at: float
@@ -24,7 +24,7 @@ class Cache:
     """Records by endpoint, the least recently received first."""
 
     def __init__(self) -> None:
-        self._entries: dict[EndpointId, _Entry] = {}
+        self._entries: dict[EndpointId, _CachedRecord] = {}
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -46,7 +46,7 @@ class Cache:
         old = self._entries.pop(record.endpoint_id, None)
         if old is None:
             self._make_room(sender)
-        self._entries[record.endpoint_id] = _Entry(record, sender, now)
+        self._entries[record.endpoint_id] = _CachedRecord(record, sender, now)
         return old is None or old.record != record
 
     def forget(self, endpoint_id: EndpointId) -> bool:

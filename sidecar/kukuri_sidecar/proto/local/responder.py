@@ -42,7 +42,7 @@ MESSAGES_BURST = 64.0
 
 
 @dataclass(frozen=True, slots=True)
-class Datagram:
+class MulticastReceived:
     """A datagram arrived from the IP address ``sender``."""
 
     data: bytes
@@ -50,7 +50,7 @@ class Datagram:
 
 
 @dataclass(frozen=True, slots=True)
-class Say:
+class AnnounceRecord:
     """Announce this record and answer with it from now on. None: say goodbye and stop answering."""
 
     record: LocalRecord | None
@@ -69,7 +69,7 @@ class Introduce:
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendMulticast:
     """Multicast this, in the address family of the question; None means both families."""
 
     data: bytes
@@ -77,21 +77,21 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class EndpointFound:
     """An endpoint is new, or its record changed."""
 
     record: LocalRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class EndpointGone:
     """An endpoint left, or was silent for too long."""
 
     endpoint_id: EndpointId
 
 
-LocalInput: TypeAlias = Datagram | Say | Look | Introduce
-LocalEffect: TypeAlias = Send | Found | Gone
+LocalInput: TypeAlias = MulticastReceived | AnnounceRecord | Look | Introduce
+LocalEffect: TypeAlias = SendMulticast | EndpointFound | EndpointGone
 
 
 @dataclass(slots=True)
@@ -132,9 +132,9 @@ class LocalCore:
     def handle(self, event: LocalInput, now: float) -> list[LocalEffect]:
         """Process one event; return the effects in order. Invalid datagrams never raise."""
         match event:
-            case Datagram():
+            case MulticastReceived():
                 return self._receive(event, now)
-            case Say(record):
+            case AnnounceRecord(record):
                 return self._say(record, now)
             case Look(wanted):
                 if wanted is not None and self.cache.get(wanted) is None:
@@ -162,7 +162,7 @@ class LocalCore:
         if now >= self._answer_at:
             if self._answer is not None:
                 families = [None] if None in self._families else list(self._families)
-                out += [Send(self._answer, family) for family in families]
+                out += [SendMulticast(self._answer, family) for family in families]
                 self.counters.answers += len(families)
                 self._told_at = now
                 most = min(len(self.cache) + 1, MAX_EXTRA_DELAYS * ENOUGH_ANSWERS)
@@ -183,10 +183,10 @@ class LocalCore:
             else:  # we have just announced our record; another answer would only silence another node
                 self._close_question(now)
         while now >= self._expires_at():  # each removal makes the allowed silence shorter
-            out += [Gone(peer) for peer in self.cache.expire(self._life_s(), now)]
+            out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
 
-    def _receive(self, datagram: Datagram, now: float) -> list[LocalEffect]:
+    def _receive(self, datagram: MulticastReceived, now: float) -> list[LocalEffect]:
         if MARK not in datagram.data:
             return []
         if not self._rate.take(now):
@@ -214,8 +214,8 @@ class LocalCore:
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)
             if self.cache.hear(record, sender, now):
-                out.append(Found(record))
-        out += [Gone(peer) for peer in message.gone if self.cache.forget(peer)]
+                out.append(EndpointFound(record))
+        out += [EndpointGone(peer) for peer in message.gone if self.cache.forget(peer)]
         if len(self._heard) >= ENOUGH_ANSWERS and not self._must_answer and self._answer_at < inf:
             self._extra_delay_s = max(0.0, self._extra_delay_s - ANSWER_DELAY_S)
             self._close_question(now)
@@ -229,15 +229,15 @@ class LocalCore:
             self._told_at = now
             if self._answer_at < inf:
                 self._close_question(now)  # this was the answer
-            return [Send(self._answer)]
-        return [Send(encode_goodbye(self._own_id))] if had_one else []
+            return [SendMulticast(self._answer)]
+        return [SendMulticast(encode_goodbye(self._own_id))] if had_one else []
 
-    def _ask(self, now: float) -> Send:
+    def _ask(self, now: float) -> SendMulticast:
         self.counters.questions += 1
         self._asked_at = now
         self._wanted = {peer: until for peer, until in self._wanted.items() if now < until}
         salt = self._rng.getrandbits(8 * TAG_BYTES).to_bytes(TAG_BYTES, "big")
-        return Send(encode_question(self._wanted, salt))
+        return SendMulticast(encode_question(self._wanted, salt))
 
     def _open_question(self, is_ipv6: bool | None, now: float) -> None:
         """Schedule an answer, which is cancelled if enough other nodes answer first.

@@ -57,7 +57,7 @@ class Admitted:
     is_retried: bool
 
 
-class Admission:
+class HandshakeAdmission:
     """Decides about datagrams of unknown connections. ``replies`` collects answers that need no state."""
 
     def __init__(self, limits: QuicLimits, reset_key: bytes, rng: Rng, counters: QuicCounters) -> None:

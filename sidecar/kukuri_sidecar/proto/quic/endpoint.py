@@ -17,7 +17,7 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.quic import congestion, rpk
-from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, Admission, is_loopback, prefix_of
+from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback, prefix_of
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES, BoundedConnection
 from kukuri_sidecar.proto.quic.connection import (
     KEEP_ALIVE_JITTER,
@@ -73,7 +73,7 @@ class EndpointCore:
         self._farewell_serial = 0
         self._events: list[QuicEvent] = []
         self._table = Table(limits, rng, self.counters, self._events, {}, {})
-        self._admission = Admission(limits, self._reset_key, rng, self.counters)
+        self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
         self._clients: dict[str, QuicConfiguration] = {}  # by ALPN; the node dials a handful
 

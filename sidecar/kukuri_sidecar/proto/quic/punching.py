@@ -29,7 +29,7 @@ ASKED_PER_S, ASKED_BURST = 0.5, 4  # limits how often a peer can make us ping
 
 
 @dataclass(frozen=True, slots=True)
-class Say:
+class SendAddresses:
     """Effect: tell the peer our addresses over the existing connection."""
 
     number: int
@@ -43,7 +43,7 @@ class PunchPing:
     addresses: tuple[SocketAddr, ...]
 
 
-Step: TypeAlias = Say | PunchPing
+Step: TypeAlias = SendAddresses | PunchPing
 
 
 class Punching:
@@ -90,7 +90,7 @@ class Punching:
     def asked(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
         """Handle a request of the peer, which is at ``addresses``: send it ours and start pinging."""
         self.is_mutual = True
-        answer = Say(number, is_answer=True)
+        answer = SendAddresses(number, is_answer=True)
         if number == self._number:  # a repeated request: our answer was lost
             return [answer]
         self._number = number
@@ -120,7 +120,7 @@ class Punching:
             return []
         self._asks += 1
         self._ask_at = now + ASK_AGAIN_S
-        return [Say(self._number, is_answer=False)]
+        return [SendAddresses(self._number, is_answer=False)]
 
     def _begin_pings(self, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
         self._addresses, self._pings = tuple(addresses), 0

@@ -29,7 +29,7 @@ class RelayEnded(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Received:
+class DatagramsReceived:
     """Datagrams of a peer came through the relay."""
 
     peer: EndpointId
@@ -55,7 +55,7 @@ class Troubled:
     problem: str | None
 
 
-Effect = bytes | Received | Served | Answered | Troubled
+Effect = bytes | DatagramsReceived | Served | Answered | Troubled
 """An effect of type ``bytes`` is a message to send to the relay."""
 
 
@@ -87,7 +87,7 @@ class RelayClient:
             return self._prove(frame, now)
         match frame:
             case wire.Datagrams():
-                return [Received(frame.peer, frame.datagrams)]
+                return [DatagramsReceived(frame.peer, frame.datagrams)]
             case wire.RelayPing():
                 return [wire.encode_pong(frame.data)]
             case wire.RelayPong():
@@ -97,7 +97,7 @@ class RelayClient:
                 return [Answered(now - self._pinged_at)]
             case wire.Restarting():
                 self._restart_s = min(frame.reconnect_in_ms / 1000, MAX_RESTART_S)
-            case wire.Health():
+            case wire.RelayHealth():
                 return [Troubled(frame.problem or None)]
             case wire.Status():
                 return [Troubled(None if frame is wire.Status.HEALTHY else frame.name.lower())]

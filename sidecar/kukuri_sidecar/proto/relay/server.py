@@ -21,7 +21,7 @@ _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_REL
 
 
 @dataclass(frozen=True, slots=True)
-class Send:
+class SendToClient:
     """Send a message on a connection. Datagrams may be dropped if the connection is slow."""
 
     to: Hashable
@@ -36,7 +36,7 @@ class Close:
     connection: Hashable
 
 
-Effect = Send | Close
+Effect = SendToClient | Close
 
 
 @dataclass(slots=True)
@@ -68,10 +68,10 @@ class RelayTable:
     def opened(self, connection: Hashable) -> list[Effect]:
         """Send a challenge to a new connection, or refuse it if the relay is full."""
         if len(self._clients) >= self._max_clients:
-            return [Send(connection, wire.encode_denied("the relay is full")), Close(connection)]
+            return [SendToClient(connection, wire.encode_denied("the relay is full")), Close(connection)]
         challenge = self._rng.getrandbits(8 * wire.CHALLENGE_BYTES).to_bytes(wire.CHALLENGE_BYTES, "big")
         self._clients[connection] = _Client(challenge)
-        return [Send(connection, wire.encode_challenge(challenge))]
+        return [SendToClient(connection, wire.encode_challenge(challenge))]
 
     def receive(self, connection: Hashable, message: bytes) -> list[Effect]:
         """Process one message. A client that violates the protocol is disconnected."""
@@ -86,7 +86,11 @@ class RelayTable:
             frame = wire.decode(message)
         except DecodeError:
             return [Close(connection)]
-        return [Send(connection, wire.encode_pong(frame.data))] if isinstance(frame, wire.RelayPing) else []
+        return (
+            [SendToClient(connection, wire.encode_pong(frame.data))]
+            if isinstance(frame, wire.RelayPing)
+            else []
+        )
 
     def closed(self, connection: Hashable) -> list[Effect]:
         """Remove a connection.
@@ -101,10 +105,10 @@ class RelayTable:
         was_active = others[-1] == connection
         others.remove(connection)
         if others:
-            return [Send(others[-1], wire.encode_status(wire.Status.HEALTHY))] if was_active else []
+            return [SendToClient(others[-1], wire.encode_status(wire.Status.HEALTHY))] if was_active else []
         del self._by_id[own_id]
         gone = wire.encode_gone(own_id)
-        return [Send(self._by_id[peer][-1], gone) for peer in client.partners if peer in self._by_id]
+        return [SendToClient(self._by_id[peer][-1], gone) for peer in client.partners if peer in self._by_id]
 
     def _admit(self, connection: Hashable, client: _Client, message: bytes) -> list[Effect]:
         try:
@@ -112,12 +116,12 @@ class RelayTable:
         except DecodeError:
             return [Close(connection)]
         if not isinstance(frame, wire.ClientAuth) or not wire.is_answer_to(frame, client.challenge):
-            return [Send(connection, wire.encode_denied("signature invalid")), Close(connection)]
+            return [SendToClient(connection, wire.encode_denied("signature invalid")), Close(connection)]
         client.endpoint_id = frame.endpoint_id
         others = self._by_id.setdefault(frame.endpoint_id, [])
-        effects: list[Effect] = [Send(connection, wire.CONFIRMED_FRAME)]
+        effects: list[Effect] = [SendToClient(connection, wire.CONFIRMED_FRAME)]
         if others:
-            effects.append(Send(others[-1], wire.encode_status(wire.Status.SAME_ID_ELSEWHERE)))
+            effects.append(SendToClient(others[-1], wire.encode_status(wire.Status.SAME_ID_ELSEWHERE)))
         others.append(connection)
         return effects
 
@@ -136,4 +140,4 @@ class RelayTable:
                 del client.partners[next(iter(client.partners))]
             client.partners[peer] = None
         self.forwarded += 1
-        return [Send(receivers[-1], wire.forwarded(message, own_id), is_datagram=True)]
+        return [SendToClient(receivers[-1], wire.forwarded(message, own_id), is_datagram=True)]

@@ -25,7 +25,7 @@ from kukuri_sidecar.rpc.methods.values import MS_PER_S, literal, read_endpoint_i
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.discovery.publisher import Published
+    from kukuri_sidecar.node.discovery.publisher import SinkDisclosure
 
 
 class DiscoveryResolveParams(Params):
@@ -252,7 +252,7 @@ def privacy_describe(call: Call) -> PrivacyDescribeResult:
     )
 
 
-def _published(one: Published) -> PublishedRecord:
+def _published(one: SinkDisclosure) -> PublishedRecord:
     sent = one.sent
     return PublishedRecord(
         sink=literal(one.sink),

@@ -335,7 +335,7 @@ def peer_list(call: Call, params: PeerListParams) -> PeerListResult:
     return PeerListResult(peers=[_peer_info(peer) for peer in page], cursor=cursor)
 
 
-def _peer_info(peer: peer_info.PeerInfo) -> PeerInfo:
+def _peer_info(peer: peer_info.PeerStatus) -> PeerInfo:
     opinion = peer.standing.opinion
     return PeerInfo(
         endpoint_id=peer.endpoint_id.hex(),

@@ -387,7 +387,7 @@ def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
     )
 
 
-def _topic_info(topic: topic_info.TopicInfo, lagged: int) -> TopicInfo:
+def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
     return TopicInfo(
         topic_id=topic.topic_id.hex(),
         name=topic.name,
