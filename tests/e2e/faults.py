@@ -1,4 +1,4 @@
-"""A small world in which one thing at a time is broken, and what `diagnostics.run` should say of it (J11).
+"""A small world in which one thing at a time is broken, and what `diagnostics.run` should say of it.
 
 Everything is real: a DHT, a pkarr relay, a DNS server and a friend, each on a host of a lab; every patient
 has a host of its own, so that many can be ill at once.

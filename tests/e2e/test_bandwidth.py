@@ -1,4 +1,4 @@
-"""What `bandwidth.*` promises, on a wire that counts and one that is thin (R44, T10)."""
+"""What `bandwidth.*` promises, on a wire that counts and one that is thin."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def test_a_join_overtakes_messages_on_a_thin_line() -> None:
 
 @pytest.mark.slow
 async def test_the_line_becomes_thin_and_wide_again() -> None:
-    """Prints T10's figures: `make thin`."""
+    """Prints the figures: `make thin`."""
     topic, bulk = new_topic(), new_topic()
     with lab(delay_s=0.02) as net:
         async with (

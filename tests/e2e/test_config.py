@@ -38,7 +38,6 @@ async def is_asked(host: Sidecar, source: str) -> bool:
 
 
 async def test_every_switch_of_discovery_is_turned_while_topics_live() -> None:
-    """J12."""
     topic_id = new_topic()
     async with nodes(2, config={"enable_dht": True}) as (one, other):
         await meet(topic_id, one, other)
@@ -100,7 +99,7 @@ async def test_while_the_dht_is_off_no_packet_is_sent_there() -> None:
     ],
 )
 async def test_one_bad_entry_changes_nothing(tmp_path: Path, patch: Json, details: Json) -> None:
-    """L16, J12: byte-equal."""
+    """Byte-equal."""
     async with node(data_dir=str(tmp_path)) as host:
         before = await text(host)
         wanted = {"max_peers": 7, "enable_dht": False, **patch}
@@ -122,7 +121,7 @@ async def test_what_the_environment_fixes_is_shown_and_stays() -> None:
 
 
 async def test_layers_from_the_bundle_to_the_host(tmp_path: Path) -> None:
-    """K14, J16: what `persist` wrote is the next run's user layer; what newer versions know survives."""
+    """What `persist` wrote is the next run's user layer; what newer versions know survives."""
     bundle = tmp_path / "bundle.json"
     bundle.write_text(json.dumps({"max_peers": 10, "log": {"level": "warning"}, "later": 1}))
     profile = tmp_path / "profile"
@@ -158,7 +157,6 @@ async def test_a_bundle_that_cannot_be_read_is_a_bad_argument(tmp_path: Path) ->
 
 
 async def test_a_new_bootstrap_peer_is_dialled_at_once_and_extends_live_topics() -> None:
-    """K15."""
     topic_id = new_topic()
     async with nodes(3, config={"enable_dht": False}) as (one, other, third):
         await meet(topic_id, one, other)

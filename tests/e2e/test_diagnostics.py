@@ -1,4 +1,4 @@
-"""`diagnostics.run` names the cause that was injected, and nothing when all is well (J11)."""
+"""`diagnostics.run` names the cause that was injected, and nothing when all is well."""
 
 from __future__ import annotations
 

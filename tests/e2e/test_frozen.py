@@ -208,7 +208,7 @@ def test_stdout_stays_clean(binary: Path) -> None:
 
 
 def test_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> None:
-    """C2: no module, start-up file, option or key log of somebody else."""
+    """No module, start-up file, option or key log of somebody else."""
     (tmp_path / "trap").write_text("")
     code = f"import os; os.unlink({str(tmp_path / 'trap')!r})\n"
     for name in ("sitecustomize", "usercustomize", "json", "anyio", "msgspec", "kukuri_sidecar", "start"):
@@ -235,7 +235,7 @@ def test_a_hostile_environment_changes_nothing(binary: Path, tmp_path: Path) -> 
 
 @pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="looks at it as another user: root")
 def test_nobody_else_can_look_into_it_once_it_has_a_key(binary: Path) -> None:
-    """K2: files of a process that may not be dumped belong to root, and there is no core to find."""
+    """Files of a process that may not be dumped belong to root, and there is no core to find."""
     start = json.dumps(
         {
             "jsonrpc": "2.0",

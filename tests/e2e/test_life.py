@@ -52,7 +52,7 @@ async def end(host: Sidecar, reason: str) -> int:
 )
 @pytest.mark.alone
 async def test_the_first_start_with_nobody_around(tmp_path: Path, frozen: bool) -> None:
-    """J1: quick, private, honest about being alone, and quiet."""
+    """Quick, private, honest about being alone, and quiet."""
     profile = tmp_path / "not" / "there yet"
     async with sidecar(frozen=frozen) as host:
         await host.call("events.subscribe")
@@ -138,7 +138,7 @@ async def test_a_bootstrap_peer_that_is_away_is_named() -> None:
 
 @pytest.mark.parametrize("reason", ["EOF", "kill -9"])
 async def test_a_restart_keeps_the_identity(tmp_path: Path, reason: str) -> None:
-    """J5: the same endpoint id again and again, however the last run ended; the lock is never left behind."""
+    """The same endpoint id again and again, however the last run ended; the lock is never left behind."""
     profile = str(tmp_path)
     ids = []
     for run in range(3):
@@ -155,7 +155,7 @@ async def test_a_restart_keeps_the_identity(tmp_path: Path, reason: str) -> None
 
 
 async def test_a_profile_is_free_the_moment_its_owner_is_killed(tmp_path: Path) -> None:
-    """J15: the second sidecar was refused, the first is killed, the second tries again and has it."""
+    """The second sidecar was refused, the first is killed, the second tries again and has it."""
     profile = str(tmp_path)
     async with node(data_dir=profile) as first, sidecar() as second:
         await refused(second, "profile_in_use", "initialize", api_version=1, data_dir=profile)
@@ -168,7 +168,7 @@ async def test_a_profile_is_free_the_moment_its_owner_is_killed(tmp_path: Path) 
 
 @pytest.mark.alone
 async def test_remembered_topics_and_known_peers_come_back_by_themselves(tmp_path: Path) -> None:
-    """J5: after a restart the learned peer is a neighbour again within 2 s, without any call."""
+    """After a restart the learned peer is a neighbour again within 2 s, without any call."""
     profile = str(tmp_path)
     async with node() as other:
         await other.join(TOPIC)
@@ -290,7 +290,7 @@ async def test_an_end_before_initialize_is_clean(reason: str) -> None:
 
 @pytest.mark.alone
 async def test_sigterm_at_any_moment_of_the_start(tmp_path: Path) -> None:
-    """J15: gone in time whatever it was doing, and the profile stays sound: no half-written identity."""
+    """Gone in time whatever it was doing, and the profile stays sound: no half-written identity."""
     profile = str(tmp_path)
     started = time.monotonic()
     async with sidecar() as host:

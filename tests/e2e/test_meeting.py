@@ -34,7 +34,7 @@ LINE_END = {"max_peers": 1}  # an end of a line: one connection, so gossip canno
 
 @pytest.mark.parametrize("kind", ["iroh", "address"])
 async def test_a_ticket_brings_two_live_topics_together(kind: str) -> None:
-    """J2: both are in the topic already; importing the ticket extends it, nothing is rebuilt."""
+    """Both are in the topic already; importing the ticket extends it, nothing is rebuilt."""
     topic = new_topic()
     async with nodes(2) as (a, b):
         for host in (a, b):
@@ -80,7 +80,7 @@ def base32(endpoint_id: bytes) -> str:
 
 
 async def test_a_ticket_with_the_wrong_identity_is_seen_for_what_it_is() -> None:
-    """J2: nobody is taken for somebody else; the topic tells which bootstrap peer is missing and why."""
+    """Nobody is taken for somebody else; the topic tells which bootstrap peer is missing and why."""
     topic, wrong = new_topic(), secrets.token_hex(32)
     async with nodes(2) as (a, b):
         await a.join(topic)

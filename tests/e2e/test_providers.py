@@ -20,7 +20,7 @@ async def asked(host: Sidecar, provider: str, kind: str) -> Json:
 
 
 async def test_one_answers_and_one_hangs() -> None:
-    """J14: whoever hangs costs nobody anything, and the connection remembers who knew the way."""
+    """Whoever hangs costs nobody anything, and the connection remembers who knew the way."""
     async with nodes(2, config=CONFIG) as (one, other):
         for name in ("hangs", "knows"):
             await one.call("provider.register", name=name, kinds=["resolve"])

@@ -78,7 +78,7 @@ async def test_every_mode_has_its_way_while_the_node_runs() -> None:
 
 
 async def test_a_dead_relay_delays_nobody() -> None:
-    """L12, L14: neither the start, nor a direct dial; and who is behind it only is said to be so."""
+    """Neither the start, nor a direct dial; and who is behind it only is said to be so."""
     async with node(config=relay_config(DEAD, "fallback")) as one, node() as two:
         assert one.info["relay_url"] is None
         ticket = (await two.call("node.ticket"))["ticket"]
@@ -111,7 +111,7 @@ async def test_a_restarted_relay_is_found_again() -> None:
 @needs_lab
 @pytest.mark.net
 async def test_relay_only_sends_no_udp_and_names_no_address() -> None:
-    """J13: whatever the other fields ask for."""
+    """Whatever the other fields ask for."""
     with captured() as space:
         async with (
             serving("relay", prefix=space.prefix) as relay,

@@ -25,7 +25,7 @@ LINE_END = {"max_peers": 1}  # an end of a line: one connection, so gossip canno
 
 
 async def test_a_thousand_messages_along_a_line(seed: int) -> None:
-    """J4: A-B-C, every byte equal, exactly once, in the order in which the neighbour had them."""
+    """A-B-C, every byte equal, exactly once, in the order in which the neighbour had them."""
     topic, rng = new_topic(), Random(seed)
     sizes = [0, MAX_PAYLOAD, 1] + [rng.choice((20, 200, 1000)) for _ in range(997)]
     sent = [rng.randbytes(size) for size in sizes]
@@ -255,7 +255,7 @@ async def test_a_neighbour_that_stands_still_gets_what_was_accepted() -> None:
 
 
 async def test_a_host_that_stops_reading_gets_an_exact_count() -> None:
-    """J4: 20,000 small messages into a full pipe; what is lost is counted, and nothing else is lost."""
+    """20,000 small messages into a full pipe; what is lost is counted, and nothing else is lost."""
     topic, count = new_topic(), 20_000
     fast = {"limits": {"publish_per_s": 100_000, "messages_per_s_per_peer": 100_000}}
     async with nodes(2, config=fast) as (a, b):
