@@ -155,6 +155,9 @@ bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budg
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)
 
+bench-released: $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/beside_release.py $(ARGS)
+
 bench-growth: $(BINARY) ## [ARGS=--accept]: what twice as many messages, topics, peers and DHT nodes cost, four times in a row
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/growth.py $(ARGS)
 

@@ -15,6 +15,8 @@ analysis = Analysis(
     ["../sidecar/kukuri_sidecar/__main__.py"],
     pathex=["../sidecar"],
     datas=[("../rpc-schema/openrpc.json", "kukuri_sidecar/rpc")],
+    # anyio reads its own sources to import its parts lazily.
+    module_collection_mode={"anyio": "pyz+py"},
     # Imported by name, or from inside extension modules, where PyInstaller cannot see it.
     hiddenimports=[
         "_cffi_backend",
@@ -23,11 +25,15 @@ analysis = Analysis(
     excludes=[
         "OpenSSL", "attr", "attrs", "jsonschema", "referencing", "service_identity",  # left_out.py
         "multiprocessing",  # PyInstaller would import it at every start
+        "importlib.metadata",  # finds plugins, which a frozen program cannot have
+        "pygments", "markdown_it",  # parts of rich that the terminal commands do not use
         # tests, also of libraries
         "PIL", "_pytest", "anyio.pytest_plugin", "hypothesis", "numpy", "outcome", "pytest", "setuptools", "tkinter", "trio",
         "unittest",
     ],  # fmt: skip
 )
+# These hooks serve inspect.getsource and pkgutil.iter_modules, which we never call, and import zipfile at every start.
+analysis.scripts = [script for script in analysis.scripts if script[0] not in ("pyi_rth_inspect", "pyi_rth_pkgutil")]
 
 papers = sbom.collect(
     [source for _, source, _ in (*analysis.pure, *analysis.binaries, *analysis.datas) if source],

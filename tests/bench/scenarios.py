@@ -37,7 +37,8 @@ class Part:
     """A child process that answers each line with a JSON value."""
 
     def __init__(self, variant: Variant, role: str, options: dict[str, Any], *contact: Any) -> None:
-        command = [sys.executable, str(ROLES), role, json.dumps(options), *map(json.dumps, contact)]
+        python = variant.sources.parent / ".venv/bin/python" if variant.sources else sys.executable
+        command = [python, str(ROLES), role, json.dumps(options), *map(json.dumps, contact)]
         environment = {"PYTHONPATH": str(variant.sources)} if variant.sources else None
         self._child = subprocess.Popen(
             command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
