@@ -1,16 +1,21 @@
 //! n0's relay for iroh endpoints, by plain HTTP, for interop tests.
 //!
-//! `relay-server [IP:PORT [--quic]]`, by default on a free port of loopback. With `--quic` it also provides QUIC address
+//! `relay-server [IP:PORT [--quic | --v3 [URL...]]]`, by default on a free port of loopback. With `--v3` it demands
+//! protocol version 3, signed for its address or one of the URLs. With `--quic` it also provides QUIC address
 //! discovery, at the default port. Only line out: `{"event":"ready","url","certificate"}`; the certificate is in hex and
 //! used only for QUIC. Ends at EOF on stdin.
 
-use std::{env, io, net::SocketAddr};
+use std::{
+    env, io,
+    net::{SocketAddr, TcpListener},
+};
 
 use anyhow::{Context, Result};
 use data_encoding::HEXLOWER;
 use iroh_relay::{
     defaults::DEFAULT_RELAY_QUIC_PORT,
-    server::{QuicConfig, RelayConfig, Server, ServerConfig},
+    http::ProtocolVersion,
+    server::{QuicConfig, RelayConfig, RelayUrls, Server, ServerConfig},
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::json;
@@ -29,7 +34,16 @@ async fn main() -> Result<()> {
         None => ([127, 0, 0, 1], 0).into(),
     };
     let mut config = ServerConfig::default();
-    config.relay = Some(RelayConfig::new(address));
+    let mut relay = RelayConfig::from_http_listener(TcpListener::bind(address)?)?;
+    if env::args().nth(2).as_deref() == Some("--v3") {
+        let mut urls = vec![format!("http://{}/", relay.http_bind_addr).parse()?];
+        for url in env::args().skip(3) {
+            urls.push(url.parse()?);
+        }
+        relay.relay_urls = Some(RelayUrls::new(urls)?);
+        relay.min_protocol_version = ProtocolVersion::V3;
+    }
+    config.relay = Some(relay);
     let mut certificate = None;
     if env::args().nth(2).as_deref() == Some("--quic") {
         let made = rcgen::generate_simple_self_signed([address.ip().to_string()])?;
