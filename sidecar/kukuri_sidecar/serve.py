@@ -70,6 +70,14 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
         default=DEFAULT_RELAYED_BYTES_PER_S,
         help="that each client may send; 0: no limit; default %(default)s",
     )
+    quic_relay.add_argument(
+        "--url",
+        metavar="URL",
+        nargs="+",
+        default=[],
+        help="at which clients reach it; enables protocol version 3",
+    )
+    quic_relay.add_argument("--require-v3", action="store_true", help="refuse clients of version 2")
 
     relay = add("pkarr-relay", "keep endpoint records and give them out by HTTP; put TLS in front of it")
     relay.add_argument("--store", metavar="FILE", help="an SQLite file; default: in memory")
@@ -154,7 +162,11 @@ async def _relay(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, l
     from kukuri_sidecar.node.servers.relay_server import RelayServer, check_options
 
     options = check_options(
-        bind=arguments.bind, max_clients=arguments.max_clients, bytes_per_s=arguments.bytes_per_s
+        bind=arguments.bind,
+        max_clients=arguments.max_clients,
+        bytes_per_s=arguments.bytes_per_s,
+        urls=arguments.url,
+        requires_v3=arguments.require_v3,
     )
     return {"addresses": [str(await tasks.start(RelayServer(options, SystemRandom()).run))]}
 

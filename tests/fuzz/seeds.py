@@ -21,7 +21,7 @@ from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL
+from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL_V2
 from kukuri_sidecar.wire.tracker_record import seal_record, sign_record
 from quic_packets import client_initial, crypto
 from vector_files import load
@@ -139,7 +139,7 @@ SEEDS = {
         b"GET /ping HTTP/1.1\r\nhost: a\r\n\r\n",
         b"GET /relay HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: websocket\r\n"
         b"sec-websocket-key: YQ==\r\nsec-websocket-protocol: %b\r\n\r\n"
-        % SUBPROTOCOL.encode()
+        % SUBPROTOCOL_V2.encode()
         + bytes.fromhex("828300000000616263 898100000000 61 888200000000 03e8"),
     ],
     "quic_parameters": [bytes([flags]) + _PARAMETERS for flags in range(4)],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,6 +14,7 @@ from anyio.abc import SocketStream
 
 from http_kit import forward, head, scripted
 from kukuri_sidecar.net import http, relay_paths, websocket
+from kukuri_sidecar.net.http_server import HttpReply, HttpRequest
 from kukuri_sidecar.net.relay_paths import MAX_LINKS, OPENING_BURST, Datagram, RelayPaths, is_relayed
 from kukuri_sidecar.node.servers.relay_server import RelayOptions, RelayServer
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -141,7 +143,7 @@ async def test_dead_relays_make_room_and_kept_ones_stay(count: int) -> None:
         one.paths.kept = urls[:1]
         assert all(one.paths.link(url) for url in urls)
         assert len(one.paths._links) == min(count, MAX_LINKS)
-        assert urls[0] in one.paths._links
+        assert urls[0] in one.paths.urls
 
 
 async def test_a_forgotten_path_is_found_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,3 +170,32 @@ async def test_strangers_make_no_flood_of_us(count: int) -> None:
     async with running(one):
         opened = [one.paths.link(f"http://127.0.0.1:9/{number}") for number in range(count)]
         assert sum(link is not None for link in opened) == min(count, OPENING_BURST)
+
+
+@pytest.mark.parametrize(
+    ("path", "targets"),
+    [("", ["/relay"]), ("/Path", ["/Path/relay"]), ("/wrong", ["/wrong/relay", "/relay"])],
+)
+async def test_all_spellings_of_a_relay_share_one_websocket(path: str, targets: list[str]) -> None:
+    seen: list[str] = []
+
+    class Recording(RelayServer):
+        async def _answer(self, request: HttpRequest) -> HttpReply:
+            seen.append(request.target)
+            return await super()._answer(request)
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    urls = (f"http://localhost:{port}/", f"http://localhost:{port}/Path/")
+    options = RelayOptions(SocketAddr("127.0.0.1", port), 10, 0, urls, requires_v3=True)
+    hosts = (f"LocalHost:{port}", f"localhost:{port}", f"localhost.:0{port}")
+    spellings = [f"http://{host}{path}{end}" for host in hosts for end in ("", "/")]
+    one = Side(ONE)
+    async with anyio.create_task_group() as tasks:
+        await tasks.start(Recording(options, random.SystemRandom()).run)
+        await tasks.start(one.paths.run)
+        assert len({one.paths.address(url, TWO.endpoint_id) for url in spellings}) == 1
+        for url in spellings:
+            await one.until_served(url)
+        assert (seen, one.paths.urls) == (targets, spellings[:1])
+        tasks.cancel_scope.cancel()

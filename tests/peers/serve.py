@@ -1,4 +1,4 @@
-"""Run one of the servers of `kukuri-sidecar serve` beside a test, always from the sources.
+"""Run one of the servers of `kukuri-sidecar serve` beside a test, by default from the sources.
 
 async with serving("pkarr-relay") as relay:
     url = f"http://{relay.line['addresses'][0]}"
@@ -28,13 +28,15 @@ class Served:
 
 
 @asynccontextmanager
-async def serving(mode: str, *arguments: str, prefix: Sequence[str] = ()) -> AsyncIterator[Served]:
+async def serving(
+    mode: str, *arguments: str, prefix: Sequence[str] = (), command: Sequence[str] = ()
+) -> AsyncIterator[Served]:
     """Start it, with `prefix` before its command, and wait until it is ready.
 
     At the end it must exit by itself.
     """
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
-    program = [*prefix, sys.executable, "-m", "kukuri_sidecar", "serve", mode, *arguments]
+    program = [*prefix, *(command or (sys.executable, "-m", "kukuri_sidecar")), "serve", mode, *arguments]
     process = await anyio.open_process(program, env=environment, stderr=None)
     assert process.stdin is not None
     assert process.stdout is not None

@@ -6,11 +6,11 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from urllib.parse import urlsplit
+from urllib.parse import urljoin
 
 import anyio
 
-from kukuri_sidecar.errors import RelayUnavailable
+from kukuri_sidecar.errors import DecodeError, RelayUnavailable
 from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
 from kukuri_sidecar.proto.core import Rng
@@ -26,7 +26,8 @@ from kukuri_sidecar.proto.relay.client import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
-from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL, encode_datagram
+from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL_V2, SUBPROTOCOL_V3, encode_datagram
+from kukuri_sidecar.wire.relay_url import canonical_relay_url, relay_key
 
 MAX_WAITING = 512  # datagrams, as the client queue of iroh; QUIC sends dropped ones again
 MAX_AGE_S = 3.0  # as iroh-relay: a datagram that has waited longer is useless
@@ -57,6 +58,7 @@ class RelayLink:
     ) -> None:
         """``token`` is sent to relays that require one from their clients."""
         self.url = url
+        self.key = relay_key(url)
         self.is_served = False
         self.latency_s: float | None = None
         self.error: RelayUnavailable | None = None  # why the last connection ended or failed
@@ -113,16 +115,11 @@ class RelayLink:
                 await self._hurry.wait()
 
     async def _live(self, core: RelayClient) -> None:
-        opening = connect(
-            self._address(),
-            SUBPROTOCOL,
-            proxy_url=self._proxy_url,
-            headers=self._headers,
-            max_message_bytes=MAX_FRAME_BYTES,
-        )
         async with AsyncExitStack() as stack:
             with anyio.fail_after(CONNECT_S):
-                websocket = await stack.enter_async_context(opening)
+                websocket, url = await self._open(stack)
+            if websocket.protocol == SUBPROTOCOL_V3:
+                core.signed_url = url
             async with anyio.create_task_group() as tasks:
                 tasks.start_soon(self._write, websocket, core)
                 try:
@@ -132,17 +129,31 @@ class RelayLink:
                 tasks.cancel_scope.cancel()
             raise end
 
-    def _address(self) -> str:
-        """Return the URL of the relay's WebSocket; RelayUnavailable if a peer has sent an invalid one."""
+    async def _open(self, stack: AsyncExitStack) -> tuple[WebSocket, str]:
+        """Return the WebSocket and the canonical URL at which it was found. Raises RelayUnavailable."""
         try:
-            parts = urlsplit(self.url)
-            host = (parts.hostname or "").rstrip(".")  # certificates contain no final dot
-            port = "" if parts.port is None else f":{parts.port}"
-            url = f"{parts.scheme}://{f'[{host}]' if ':' in host else host}{port}/relay"
-            urlsplit(url)  # user information before an @ may have hidden an unbalanced bracket
-        except ValueError as exc:
-            raise RelayUnavailable(f"{self.url}: {exc}", url=self.url, reason=str(exc)) from None
-        return url
+            url = canonical_relay_url(self.url)
+        except DecodeError as exc:
+            raise RelayUnavailable(f"{self.url}: {exc.reason}", url=self.url, reason=exc.reason) from None
+        root = urljoin(url, "/")
+        try:
+            return await self._connect(url, stack), url
+        except RelayUnavailable as exc:
+            if url == root or exc.details["reason"] != "HTTP status 404":
+                raise
+        # Older sidecars and iroh-relay before 1.5.0 ignore the path, so their URLs may have a wrong one.
+        return await self._connect(root, stack), root
+
+    async def _connect(self, url: str, stack: AsyncExitStack) -> WebSocket:
+        opening = connect(
+            f"{url}relay",
+            SUBPROTOCOL_V3,
+            SUBPROTOCOL_V2,
+            proxy_url=self._proxy_url,
+            headers=self._headers,
+            max_message_bytes=MAX_FRAME_BYTES,
+        )
+        return await stack.enter_async_context(opening)
 
     async def _read(self, websocket: WebSocket, core: RelayClient) -> None:
         while True:

@@ -2,6 +2,7 @@
 
 They are valid in this process only: their network is a ULA of iroh's, to which UDP never sends. Each one is
 made of a hash of the relay's URL and the start of the peer's id, so a forgotten one is computed again.
+All spellings of a URL share one connection, because a relay serves only the newest connection of an id.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
 NETWORK = bytes.fromhex("fd15070a510b")  # as iroh's src/socket/mapped_addrs.rs
 PORT = 12_345  # as iroh; it has no meaning
@@ -66,7 +68,7 @@ class RelayPaths:
         self._proxy_for = proxy_for
         self._token_for = token_for
         self._changed = changed
-        self._links: dict[str, RelayLink] = {}
+        self._links: dict[str, RelayLink] = {}  # by ``relay_key``, as are lives and paths
         self._lives: dict[str, anyio.CancelScope] = {}
         self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
         self._openings = TokenBucket(OPENINGS_PER_S, OPENING_BURST)
@@ -83,15 +85,16 @@ class RelayPaths:
 
     def link(self, url: str) -> RelayLink | None:
         """Return the connection to a relay, a new one if needed; None when there are too many."""
-        link = self._links.get(url)
+        key = relay_key(url)
+        link = self._links.get(key)
         if link is None:
             if self._tasks is None or not self.is_on:
                 return None
-            if url not in self.kept and not self._openings.take(anyio.current_time()):
+            if not is_among(key, self.kept) and not self._openings.take(anyio.current_time()):
                 return None
             if len(self._links) >= MAX_LINKS and not self._leave_one():
                 return None
-            link = self._links[url] = RelayLink(
+            link = self._links[key] = RelayLink(
                 url,
                 self._secret,
                 self._rng,
@@ -100,7 +103,7 @@ class RelayPaths:
                 receive=self._receive,
                 changed=lambda _: self._changed(),
             )
-            self._lives[url] = scope = anyio.CancelScope()
+            self._lives[key] = scope = anyio.CancelScope()
             self._tasks.start_soon(self._live, link, scope)
         elif not link.is_served:
             link.hurry()
@@ -108,24 +111,24 @@ class RelayPaths:
 
     def leave_all(self) -> None:
         """Close every connection, because settings have changed or relays are no longer wanted."""
-        for url in list(self._links):
-            self._leave(url)
+        for key in list(self._links):
+            self._leave(key)
         self._paths.clear()
 
     def network_changed(self) -> None:
         """Close all connections, which depend on the old network, and open those again that are kept."""
-        for url in list(self._links):
-            self._leave(url)
-            if url in self.kept:
-                self.link(url)
+        for key, link in list(self._links.items()):
+            self._leave(key)
+            if is_among(key, self.kept):
+                self.link(link.url)
 
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
         """Return the virtual address of a peer behind a relay and connect to the relay; None if it fails."""
-        return self._address(url, peer) if self.link(url) else None
+        return self._address(link.key, peer) if (link := self.link(url)) else None
 
     def latency_s(self, url: str) -> float | None:
         """Return the measured round-trip time to a relay that serves us, otherwise None."""
-        link = self._links.get(url)
+        link = self._links.get(relay_key(url))
         return link.latency_s if link and link.is_served else None
 
     @property
@@ -135,7 +138,7 @@ class RelayPaths:
 
     def is_failing(self, url: str) -> bool:
         """Return whether the last connection to a relay failed."""
-        link = self._links.get(url)
+        link = self._links.get(relay_key(url))
         return link is not None and not link.is_served and link.error is not None
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -145,7 +148,7 @@ class RelayPaths:
     @property
     def urls(self) -> list[str]:
         """The relays that we are connected to, or are connecting to."""
-        return list(self._links)
+        return [link.url for link in self._links.values()]
 
     @property
     def is_used(self) -> bool:
@@ -155,11 +158,14 @@ class RelayPaths:
     def url_of(self, address: Address) -> str | None:
         """Return the relay that a virtual address leads to."""
         path = self._paths.get(SocketAddr(*address))
-        return path[0] if path else None
+        if path is None:
+            return None
+        link = self._links.get(path[0])
+        return link.url if link else path[0]
 
     def error_of(self, address: Address) -> RelayUnavailable | None:
         """Return why the relay of a virtual address is unavailable."""
-        link = self._links.get(self.url_of(address) or "")
+        link = self._links.get(relay_key(self.url_of(address) or ""))
         return link.error if link else None
 
     def send(self, datagrams: Sequence[Datagram]) -> list[Address]:
@@ -180,15 +186,15 @@ class RelayPaths:
 
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
         self.bytes_received += sum(len(data) for data, _ in datagrams)
-        self._receive_batch([(data, self._address(link.url, peer)) for data, peer in datagrams])
+        self._receive_batch([(data, self._address(link.key, peer)) for data, peer in datagrams])
 
-    def _address(self, url: str, peer: EndpointId) -> SocketAddr:
-        relay = blake2b(url.encode(), digest_size=2).digest()
+    def _address(self, key: str, peer: EndpointId) -> SocketAddr:
+        relay = blake2b(key.encode(), digest_size=2).digest()
         address = SocketAddr.from_packed(NETWORK + relay + peer[:8], PORT)
         self._paths.pop(address, None)
         if len(self._paths) >= MAX_PATHS:
             del self._paths[next(iter(self._paths))]
-        self._paths[address] = (url, peer)
+        self._paths[address] = (key, peer)
         return address
 
     async def _live(self, link: RelayLink, scope: anyio.CancelScope) -> None:
@@ -197,22 +203,24 @@ class RelayPaths:
                 await link.run()
             except Exception:  # an error with one relay must not end the node
                 _log.exception("relay %s is given up", link.url)
-                self._leave(link.url)
+                self._leave(link.key)
 
     def _leave_idle(self) -> None:
         now = anyio.current_time()
-        for url, link in list(self._links.items()):
-            if url not in self.kept and now >= link.used_at + IDLE_S:
-                self._leave(url)
+        for key, link in list(self._links.items()):
+            if not is_among(key, self.kept) and now >= link.used_at + IDLE_S:
+                self._leave(key)
 
     def _leave_one(self) -> bool:
         """Close the least recently used relay that is neither kept nor serving us; False if there is none."""
-        others = [link for url, link in self._links.items() if url not in self.kept and not link.is_served]
+        others = [
+            link for key, link in self._links.items() if not is_among(key, self.kept) and not link.is_served
+        ]
         if not others:
             return False
-        self._leave(min(others, key=lambda link: link.used_at).url)
+        self._leave(min(others, key=lambda link: link.used_at).key)
         return True
 
-    def _leave(self, url: str) -> None:
-        del self._links[url]
-        self._lives.pop(url).cancel()
+    def _leave(self, key: str) -> None:
+        del self._links[key]
+        self._lives.pop(key).cancel()

@@ -46,12 +46,14 @@ class WebSocket:
         is_client: bool,
         max_message_bytes: int,
         leftover: bytes = b"",
+        protocol: str = "",
     ) -> None:
         """``read`` returns no bytes at the end; ``leftover`` was read together with the handshake."""
         from wsproto.connection import Connection, ConnectionType
 
         kind = ConnectionType.CLIENT if is_client else ConnectionType.SERVER
         self._connection: Connection = Connection(kind)
+        self.protocol = protocol  # the subprotocol that the server has chosen
         self._leftover = leftover
         self._read, self._write = read, write
         self._writing = anyio.Lock()
@@ -132,8 +134,7 @@ class WebSocket:
 @asynccontextmanager
 async def connect(
     url: str,
-    protocol: str,
-    *,
+    *protocols: str,
     proxy_url: str | None,
     headers: Iterable[tuple[str, str]] = (),
     max_message_bytes: int,
@@ -149,7 +150,7 @@ async def connect(
         ("Upgrade", "websocket"),
         ("Sec-WebSocket-Version", "13"),
         ("Sec-WebSocket-Key", nonce.decode()),
-        ("Sec-WebSocket-Protocol", protocol),
+        ("Sec-WebSocket-Protocol", ", ".join(protocols)),
         *headers,
     ]
     broken = (httpcore.NetworkError, httpcore.TimeoutException, httpcore.ProtocolError, anyio.EndOfStream)
@@ -159,10 +160,11 @@ async def connect(
     try:
         async with pool.stream("GET", url, headers=asked, extensions=timeout) as response:
             answered = {name.lower(): value for name, value in response.headers}
+            protocol = answered.get(b"sec-websocket-protocol", b"").decode("latin-1")
             if (
                 response.status != SWITCHING_PROTOCOLS
                 or answered.get(b"sec-websocket-accept") != generate_accept_token(nonce)
-                or answered.get(b"sec-websocket-protocol") != protocol.encode()
+                or protocol not in protocols
             ):
                 raise RelayUnavailable(
                     f"{url}: no relay answers there", url=url, reason=f"HTTP status {response.status}"
@@ -182,7 +184,9 @@ async def connect(
                     raise WebSocketEnded(str(exc) or type(exc).__name__) from exc
 
             is_open = True
-            websocket = WebSocket(read, write, is_client=True, max_message_bytes=max_message_bytes)
+            websocket = WebSocket(
+                read, write, is_client=True, max_message_bytes=max_message_bytes, protocol=protocol
+            )
             try:
                 yield websocket
             finally:

@@ -1,6 +1,6 @@
-"""Frames of iroh's relay protocol, version 2: a type and a body in one binary WebSocket message.
+"""Frames of iroh's relay protocol, versions 2 and 3: a type and a body in one binary WebSocket message.
 
-Source: iroh-relay 1.4.1 src/protos/{common,handshake,relay}.rs.
+Source: iroh-relay 1.6.0 src/protos/{common,handshake,relay}.rs.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 from kukuri_sidecar.wire.postcard import encode_bytes, read_str
 
-SUBPROTOCOL: Final = "iroh-relay-v2"
+SUBPROTOCOL_V2: Final = "iroh-relay-v2"
+SUBPROTOCOL_V3: Final = "iroh-relay-v3"  # the same frames, but the signature also covers the relay's URL
 MAX_BODY_BYTES: Final = 65_536  # iroh-relay src/protos/relay.rs MAX_PACKET_SIZE
 MAX_FRAME_BYTES: Final = 1 + MAX_BODY_BYTES
 CHALLENGE_BYTES: Final = 16
 PING_BYTES: Final = 8
 _CONTEXT: Final = "iroh-relay handshake v1 challenge signature"
+_CONTEXT_V3: Final = "iroh-relay handshake v3 challenge signature"
 
 
 class FrameType(IntEnum):
@@ -137,18 +139,18 @@ Frame = (
 )
 
 
-def answer(challenge: bytes, secret: SecretKey) -> bytes:
-    """Return the ClientAuth frame.
+def answer(challenge: bytes, secret: SecretKey, url: str | None = None) -> bytes:
+    """Return the ClientAuth frame. ``url`` is the relay's canonical URL in version 3, None in version 2.
 
     It signs a hash of the challenge, so a relay cannot obtain a signature of bytes that it chose.
     """
-    signature = secret.sign(_signed(challenge))
+    signature = secret.sign(_signed(challenge, url))
     return bytes((FrameType.CLIENT_AUTH,)) + secret.endpoint_id + encode_bytes(signature)
 
 
-def is_answer_to(auth: ClientAuth, challenge: bytes) -> bool:
-    """Say whether the client's signature of ``challenge`` is valid."""
-    return verify(auth.endpoint_id, _signed(challenge), auth.signature)
+def is_answer_to(auth: ClientAuth, challenge: bytes, url: str | None = None) -> bool:
+    """Say whether the client's signature of ``challenge`` is valid; ``url`` as for ``answer``."""
+    return verify(auth.endpoint_id, _signed(challenge, url), auth.signature)
 
 
 def encode_challenge(challenge: bytes) -> bytes:
@@ -241,7 +243,9 @@ def decode(frame: bytes) -> Frame:
     raise DecodeError("relay", 0, f"unknown type {kind}")
 
 
-def _signed(challenge: bytes) -> bytes:
+def _signed(challenge: bytes, url: str | None) -> bytes:
+    if url is not None:
+        return blake3(challenge + url.encode(), derive_key_context=_CONTEXT_V3).digest()
     return blake3(challenge, derive_key_context=_CONTEXT).digest()
 
 

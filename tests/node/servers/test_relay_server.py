@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any
 
 import anyio
 import pytest
@@ -28,14 +29,14 @@ def anyio_backend() -> str:
 
 
 @asynccontextmanager
-async def relay(max_clients: int = 10, bytes_per_s: int = 0) -> AsyncIterator[str]:
-    options = RelayOptions(SocketAddr("127.0.0.1", 0), max_clients, bytes_per_s)
+async def relay(max_clients: int = 10, bytes_per_s: int = 0, **more: Any) -> AsyncIterator[str]:
+    options = RelayOptions(SocketAddr("127.0.0.1", 0), max_clients, bytes_per_s, **more)
     async with anyio.create_task_group() as tasks:
         yield f"http://{await tasks.start(RelayServer(options, random.SystemRandom()).run)}"
         tasks.cancel_scope.cancel()
 
 
-def client(url: str, protocol: str = wire.SUBPROTOCOL):
+def client(url: str, protocol: str = wire.SUBPROTOCOL_V2):
     return connect(f"{url}/relay", protocol, proxy_url=None, max_message_bytes=wire.MAX_FRAME_BYTES)
 
 
@@ -123,3 +124,42 @@ def test_options(options: dict, field: str) -> None:
     with pytest.raises(InvalidConfig) as caught:
         check_options(**{**good, **options})
     assert caught.value.details["field"] == field
+
+
+async def is_confirmed(url: str, signed_url: str | None) -> bool:
+    async with client(url, wire.SUBPROTOCOL_V3) as websocket:
+        [greeting] = await websocket.receive()
+        await websocket.send([wire.answer(greeting[1:], ONE, signed_url)])
+        return (await websocket.receive())[0] == wire.CONFIRMED_FRAME
+
+
+async def test_version_3_takes_only_signatures_of_our_urls() -> None:
+    async with relay(urls=("https://a.example/", "https://b.example/path/")) as url:
+        assert await is_confirmed(url, "https://a.example/")
+        for dialled in (url, f"{url}/path"):
+            assert await is_confirmed(dialled, "https://b.example/path/")
+        for other in ("https://b.example/", f"{url}/", None):
+            assert not await is_confirmed(url, other)
+        async with client(url) as older:
+            await prove(older, ONE)
+
+
+@pytest.mark.parametrize(
+    ("options", "protocol"),
+    [
+        ({}, wire.SUBPROTOCOL_V3),
+        ({"urls": ("https://a.example/",), "requires_v3": True}, wire.SUBPROTOCOL_V2),
+    ],
+)
+async def test_no_common_version_is_status_426(options: dict[str, Any], protocol: str) -> None:
+    async with relay(**options) as url:
+        with pytest.raises(RelayUnavailable) as caught:
+            async with client(url, protocol):
+                pass
+        assert caught.value.details["reason"] == "HTTP status 426"
+
+
+@pytest.mark.parametrize("urls", [[], ["relay.example"]])
+def test_version_3_needs_a_valid_url(urls: list[str]) -> None:
+    with pytest.raises(InvalidConfig, match="url"):
+        check_options(bind="127.0.0.1:0", max_clients=1, bytes_per_s=0, urls=urls, requires_v3=True)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.relay_url import distinct_relays
 
 MAX_PEERS = 1024  # as many as are saved for the next run
 MAX_ADDRESSES_PER_ORIGIN = 8  # one false source must not fill the whole dial
@@ -71,7 +72,7 @@ class AddressBook:
             )
             kept = tuple(distinct)[:MAX_ADDRESSES_PER_ORIGIN]
             entry.by_origin[origin] = kept or entry.by_origin.get(origin, ())
-            if relays := tuple(dict.fromkeys(relay_urls))[:MAX_RELAYS_PER_ORIGIN]:
+            if relays := distinct_relays(relay_urls)[:MAX_RELAYS_PER_ORIGIN]:
                 entry.relays[origin] = relays
         self._sort(endpoint_id, entry)
 
@@ -103,7 +104,7 @@ class AddressBook:
     def relays(self, endpoint_id: EndpointId) -> tuple[str, ...]:
         """Return the relays through which the peer may be reachable, without duplicates."""
         entry = self._entries.get(endpoint_id)
-        return tuple(dict.fromkeys(url for urls in entry.relays.values() for url in urls)) if entry else ()
+        return distinct_relays(url for urls in entry.relays.values() for url in urls) if entry else ()
 
     def is_vouched_for(self, endpoint_id: EndpointId, host: HostPort) -> bool:
         """Return whether the address was proven or named by the host; dials of others are rate limited."""

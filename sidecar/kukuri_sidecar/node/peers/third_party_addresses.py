@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from kukuri_sidecar.node.discovery.provider import allowed_relay_urls, worth_a_dial
 from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
+from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
 HEARSAY = ("gossip",)  # origins in which anyone can lie; signed records are filtered by their providers
 
@@ -24,5 +25,7 @@ def worth_learning(
         hosts = worth_a_dial([SocketAddr(*host) for host in hint.hosts], own_addresses)
     if origin not in HOST_ORIGINS:
         own = own_addresses or ()
-        relays = tuple(url for url in relays if url in own_relays or allowed_relay_urls([url], own))
+        relays = tuple(
+            url for url in relays if is_among(url, own_relays) or allowed_relay_urls([relay_key(url)], own)
+        )
     return hosts, relays

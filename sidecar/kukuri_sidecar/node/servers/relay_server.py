@@ -7,13 +7,16 @@ but it cannot read the traffic of others or send under another id.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
+from urllib.parse import urlsplit
 
 import anyio
 from anyio.abc import SocketStream, TaskGroup, TaskStatus
 
-from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
 from kukuri_sidecar.net.websocket import READ_BYTES, WebSocket, WebSocketEnded
 from kukuri_sidecar.node.config.meaning import parse_bind
@@ -21,7 +24,8 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.relay.server import Close, Effect, RelayTable, SendToClient
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL
+from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL_V2, SUBPROTOCOL_V3
+from kukuri_sidecar.wire.relay_url import canonical_relay_url
 
 MAX_QUEUE = 512  # datagrams for one client, as in iroh-relay; above it the oldest is dropped
 HANDSHAKE_S = 30.0  # the handshake timeout of iroh-relay
@@ -33,14 +37,21 @@ MIN_BYTES_PER_S = MAX_FRAME_BYTES
 
 @dataclass(frozen=True, slots=True)
 class RelayOptions:
-    """``bytes_per_s`` limits what each client may send; 0: no limit."""
+    """``bytes_per_s`` limits what each client may send; 0: no limit.
+
+    Version 3 needs our canonical ``urls``: the Host header could come from a relay that poses as its client.
+    """
 
     bind: SocketAddr
     max_clients: int
     bytes_per_s: int
+    urls: tuple[str, ...] = ()
+    requires_v3: bool = False
 
 
-def check_options(*, bind: str, max_clients: int, bytes_per_s: int) -> RelayOptions:
+def check_options(
+    *, bind: str, max_clients: int, bytes_per_s: int, urls: Sequence[str] = (), requires_v3: bool = False
+) -> RelayOptions:
     """Validate the command line options. Raises InvalidConfig."""
     if max_clients < 1:
         raise InvalidConfig("max-clients: at least 1 expected", field="max-clients", index=None)
@@ -48,7 +59,13 @@ def check_options(*, bind: str, max_clients: int, bytes_per_s: int) -> RelayOpti
         raise InvalidConfig(
             f"bytes-per-s: 0 or at least {MIN_BYTES_PER_S} expected", field="bytes-per-s", index=None
         )
-    return RelayOptions(parse_bind(bind, "bind"), max_clients, bytes_per_s)
+    if requires_v3 and not urls:
+        raise InvalidConfig("require-v3: name this relay with --url", field="require-v3", index=None)
+    try:
+        canonical = tuple(map(canonical_relay_url, urls))
+    except DecodeError as exc:
+        raise InvalidConfig(f"url: {exc.reason}", field="url", index=None) from None
+    return RelayOptions(parse_bind(bind, "bind"), max_clients, bytes_per_s, canonical, requires_v3)
 
 
 class _ClientSocket:
@@ -91,6 +108,10 @@ class RelayServer:
 
     def __init__(self, options: RelayOptions, rng: Rng) -> None:
         self._options = options
+        self._folders = {"/", *(urlsplit(url).path for url in options.urls)}  # a proxy may strip the path
+        self._protocols = [SUBPROTOCOL_V3] if options.urls else []
+        if not options.requires_v3:
+            self._protocols.append(SUBPROTOCOL_V2)
         self._table = RelayTable(rng, options.max_clients)
         self._clients: dict[_ClientSocket, None] = {}
         self._server = HttpServer(
@@ -108,16 +129,18 @@ class RelayServer:
             task_status.started(address)
 
     async def _answer(self, request: HttpRequest) -> HttpReply:
-        path = request.target.partition("?")[0]
+        folder, slash, name = request.target.partition("?")[0].rpartition("/")
         if request.method != "GET":
             return HttpReply(HTTPStatus.METHOD_NOT_ALLOWED)
-        if path in ("/ping", "/healthz"):  # iroh measures latency with these
+        if folder + slash not in self._folders:
+            return HttpReply(HTTPStatus.NOT_FOUND)
+        if name in ("ping", "healthz"):  # iroh measures latency with these
             return HttpReply(HTTPStatus.OK, headers={"access-control-allow-origin": "*"})
-        if path == "/generate_204":  # iroh detects captive portals with this
+        if name == "generate_204":  # iroh detects captive portals with this
             challenge = request.headers.get("x-iroh-challenge", "")
             answer = {"x-iroh-response": f"response {challenge}"} if challenge else {}
             return HttpReply(HTTPStatus.NO_CONTENT, headers=answer)
-        if path != "/relay":
+        if name != "relay":
             return HttpReply(HTTPStatus.NOT_FOUND)
         return self._upgrade(request)
 
@@ -126,17 +149,22 @@ class RelayServer:
 
         key = request.headers.get("sec-websocket-key", "")
         offered = [one.strip() for one in request.headers.get("sec-websocket-protocol", "").split(",")]
-        if request.headers.get("upgrade", "").lower() != "websocket" or not key or SUBPROTOCOL not in offered:
-            return HttpReply(HTTPStatus.BAD_REQUEST, f"a WebSocket of {SUBPROTOCOL} is expected\n".encode())
+        expected = f"a WebSocket of {' or '.join(self._protocols)} is expected\n".encode()
+        if request.headers.get("upgrade", "").lower() != "websocket" or not key:
+            return HttpReply(HTTPStatus.BAD_REQUEST, expected)
+        protocol = next((one for one in self._protocols if one in offered), None)
+        if protocol is None:
+            return HttpReply(HTTPStatus.UPGRADE_REQUIRED, expected)
+        serve = partial(self._serve, urls=self._options.urls if protocol == SUBPROTOCOL_V3 else ())
         headers = {
             "connection": "upgrade",
             "upgrade": "websocket",
             "sec-websocket-accept": generate_accept_token(key.encode("latin-1")).decode(),
-            "sec-websocket-protocol": SUBPROTOCOL,
+            "sec-websocket-protocol": protocol,
         }
-        return HttpReply(HTTPStatus.SWITCHING_PROTOCOLS, headers=headers, take_over=self._serve)
+        return HttpReply(HTTPStatus.SWITCHING_PROTOCOLS, headers=headers, take_over=serve)
 
-    async def _serve(self, stream: SocketStream, leftover: bytes) -> None:
+    async def _serve(self, stream: SocketStream, leftover: bytes, urls: Sequence[str] = ()) -> None:
         async def read() -> bytes:
             try:
                 return await stream.receive(READ_BYTES)
@@ -157,6 +185,7 @@ class RelayServer:
         try:
             async with anyio.create_task_group() as tasks:
                 client.scope = tasks.cancel_scope
+                self._perform(self._table.opened(client, urls))
                 await self._talk(client, tasks)
         finally:
             del self._clients[client]
@@ -165,7 +194,6 @@ class RelayServer:
 
     async def _talk(self, client: _ClientSocket, tasks: TaskGroup) -> None:
         tasks.start_soon(client.write)
-        self._perform(self._table.opened(client))
         rate = self._options.bytes_per_s
         bucket = TokenBucket(rate, rate) if rate else None
         try:

@@ -65,6 +65,7 @@ class RelayClient:
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
         self.undecodable = 0
+        self.signed_url: str | None = None  # set by the driver if the relay has chosen version 3
         self._secret = secret
         self._rng = rng
         self._due = now + HANDSHAKE_S
@@ -120,7 +121,7 @@ class RelayClient:
     def _prove(self, frame: wire.Frame, now: float) -> list[Effect]:
         match frame:
             case wire.Challenge():
-                return [wire.answer(frame.challenge, self._secret)]
+                return [wire.answer(frame.challenge, self._secret, self.signed_url)]
             case wire.Denied():
                 raise RelayEnded(f"denied: {frame.reason}")
             case wire.Confirmed():

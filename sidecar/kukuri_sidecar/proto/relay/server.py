@@ -7,7 +7,7 @@ connection, which it identifies by any hashable value.
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 
 from kukuri_sidecar.errors import DecodeError
@@ -42,6 +42,7 @@ Effect = SendToClient | Close
 @dataclass(slots=True)
 class _Client:
     challenge: bytes
+    urls: Sequence[str | None]
     endpoint_id: EndpointId | None = None
     partners: dict[EndpointId, None] = field(default_factory=dict)
 
@@ -65,12 +66,15 @@ class RelayTable:
         client = self._clients.get(connection)
         return client is not None and client.endpoint_id is not None
 
-    def opened(self, connection: Hashable) -> list[Effect]:
-        """Send a challenge to a new connection, or refuse it if the relay is full."""
+    def opened(self, connection: Hashable, urls: Sequence[str] = ()) -> list[Effect]:
+        """Send a challenge to a new connection, or refuse it if the relay is full.
+
+        A client of version 3 must sign one of the canonical ``urls``; they are empty for version 2.
+        """
         if len(self._clients) >= self._max_clients:
             return [SendToClient(connection, wire.encode_denied("the relay is full")), Close(connection)]
         challenge = self._rng.getrandbits(8 * wire.CHALLENGE_BYTES).to_bytes(wire.CHALLENGE_BYTES, "big")
-        self._clients[connection] = _Client(challenge)
+        self._clients[connection] = _Client(challenge, urls or (None,))
         return [SendToClient(connection, wire.encode_challenge(challenge))]
 
     def receive(self, connection: Hashable, message: bytes) -> list[Effect]:
@@ -115,7 +119,9 @@ class RelayTable:
             frame = wire.decode(message)
         except DecodeError:
             return [Close(connection)]
-        if not isinstance(frame, wire.ClientAuth) or not wire.is_answer_to(frame, client.challenge):
+        if not isinstance(frame, wire.ClientAuth) or not any(
+            wire.is_answer_to(frame, client.challenge, url) for url in client.urls
+        ):
             return [SendToClient(connection, wire.encode_denied("signature invalid")), Close(connection)]
         client.endpoint_id = frame.endpoint_id
         others = self._by_id.setdefault(frame.endpoint_id, [])

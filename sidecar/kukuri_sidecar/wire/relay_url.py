@@ -1,0 +1,70 @@
+"""The canonical form of a relay URL, by which relays are compared, dialled and named in signatures.
+
+Records, tickets and results keep the spelling that they were given, because applications compare it with
+their configuration. Source: iroh-base 1.6.0 src/relay_url.rs, and the WHATWG URL standard for paths.
+"""
+
+from __future__ import annotations
+
+import string
+from collections.abc import Iterable
+from functools import lru_cache
+from ipaddress import IPv6Address
+from urllib.parse import quote, urlsplit
+
+from kukuri_sidecar.errors import DecodeError
+
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_UNESCAPED = "".join(one for one in string.punctuation if one not in '"<>`{}')
+
+
+def canonical_relay_url(url: str) -> str:
+    """Return ``scheme://host[:port]/[path/]``. Raises DecodeError.
+
+    The host is in lower case and has no final dot. Default port, user, query and fragment are left out.
+    """
+    try:
+        parts = urlsplit(url.replace("\\", "/"))
+        host, port = (parts.hostname or "").removesuffix("."), parts.port
+        if any(one in host for one in ":[]"):
+            host = f"[{IPv6Address(host)}]"
+            urlsplit(f"//{host}")  # the scope of an address may hide a bracket
+    except ValueError as exc:
+        raise DecodeError("address", 0, str(exc)) from None
+    if parts.scheme not in _DEFAULT_PORTS or not host or host.endswith("."):
+        raise DecodeError("address", 0, "an http or https URL with a host expected")
+    authority = host if port in (None, _DEFAULT_PORTS[parts.scheme]) else f"{host}:{port}"
+    return f"{parts.scheme}://{authority}{_canonical_path(parts.path)}"
+
+
+@lru_cache(64)  # the few relays of all connected peers are compared again and again
+def relay_key(url: str) -> str:
+    """Return a text that is equal for all spellings of a relay's URL; an invalid URL equals only itself."""
+    try:
+        return canonical_relay_url(url)
+    except DecodeError:
+        return url
+
+
+def distinct_relays(urls: Iterable[str]) -> tuple[str, ...]:
+    """Return the first spelling of each relay."""
+    first: dict[str, str] = {}
+    for url in urls:
+        first.setdefault(relay_key(url), url)
+    return tuple(first.values())
+
+
+def is_among(url: str, relays: Iterable[str]) -> bool:
+    """Return whether ``url`` names one of ``relays``, in any spelling."""
+    return relay_key(url) in map(relay_key, relays)
+
+
+def _canonical_path(path: str) -> str:
+    segments: list[str] = []
+    for segment in path.removesuffix("/").split("/")[1:]:
+        dots = segment.lower().replace("%2e", ".")
+        if dots == "..":
+            del segments[-1:]
+        elif dots != ".":
+            segments.append(quote(segment, safe=_UNESCAPED))
+    return "/".join(["", *segments, ""])
