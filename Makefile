@@ -17,6 +17,9 @@ WORKERS ?= 6
 BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0 -o faulthandler_timeout=590
 NOT_QUICK := adversary app bench compat e2e interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
 export PYTHONPATH := sidecar
+# Sidecars refuse public relays and resolvers, except in the two commands that are meant for the internet.
+export KUKURI_TEST_GUARD := 1
+chat app: KUKURI_TEST_GUARD :=
 export PYTHONDONTWRITEBYTECODE := # where it is set, as in many containers, each of a thousand starts would compile all
 
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.*\#\#.*/\1/p' Makefile)

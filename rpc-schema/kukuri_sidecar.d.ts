@@ -327,6 +327,8 @@ export interface DnsConfig {
   origins?: Array<string>;
   /** DNS servers to ask, as `ip:port`. Empty: those of the operating system. Default: []. */
   servers?: Array<string>;
+  /** Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off. Default: true. */
+  public_fallback?: boolean;
   /** Time limit of one DNS query, in milliseconds. Default: 3000. */
   timeout_ms?: number;
 }
@@ -1089,9 +1091,9 @@ export interface PublishedRecord {
 export interface RelayConfig {
   /** `fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays. Default: "fallback". */
   mode?: "disabled" | "fallback" | "only" | "prefer";
-  /** URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Default: []. */
+  /** URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Empty: none. The default is the public relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only to loopback skips them. */
   urls?: Array<string>;
-  /** Access token for your relays, if they require one. Default: null. */
+  /** Access token for your relays, if they require one; never sent to the public ones. Default: null. */
   token?: string | null;
 }
 

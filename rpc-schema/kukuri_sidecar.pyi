@@ -305,6 +305,8 @@ class DnsConfig(TypedDict, total=False):
     """Domains in which endpoint ids are looked up; the default is the public server of iroh."""
     servers: list[str]
     """DNS servers to ask, as `ip:port`. Empty: those of the operating system."""
+    public_fallback: bool
+    """Ask the public resolvers of Cloudflare and Google for endpoints and host names when every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode `only`, on loopback, or while the search by DNS is off."""
     timeout_ms: int
     """Time limit of one DNS query, in milliseconds."""
 
@@ -1007,9 +1009,9 @@ class RelayConfig(TypedDict, total=False):
     mode: Literal["disabled", "fallback", "only", "prefer"]
     """`fallback`: use a relay only while no direct connection is possible. `prefer`: use a direct connection only while no relay works. `only`: always use relays; IP addresses are not revealed to peers, and DHT and local network are off. `disabled`: never use relays."""
     urls: list[str]
-    """URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed."""
+    """URLs of your relays. The node chooses the nearest one, through which others can reach it. Relays of other peers need not be listed. Empty: none. The default is the public relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only to loopback skips them."""
     token: str | None
-    """Access token for your relays, if they require one."""
+    """Access token for your relays, if they require one; never sent to the public ones."""
 
 class RendezvousConfig(TypedDict, total=False):
     """How members of a topic find each other without knowing a peer."""

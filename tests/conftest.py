@@ -14,7 +14,7 @@ from trio._core import _run as trio_run
 from trio.testing import MockClock
 
 import produced
-from loopback_guard import LoopbackGuard
+from loopback_guard import LoopbackGuard, guard_sidecars
 
 # The machine is shared: hypothesis' limit of 200 ms per example could fail because of other processes.
 settings.register_profile("sidecar", deadline=None, print_blob=True)
@@ -103,6 +103,7 @@ def anyio_backend(virtual_backend: tuple[str, dict[str, object]]) -> tuple[str, 
 # --- the network --------------------------------------------------------------------------------------------
 
 _guard = LoopbackGuard()
+guard_sidecars()
 
 
 @pytest.fixture(autouse=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import sys
 
 
@@ -13,7 +14,7 @@ class NotLoopback(Exception):
 class LoopbackGuard:
     """Observes every connect, send and name lookup of this process through PEP 578 audit events.
 
-    It cannot observe subprocesses or uvloop's C code.
+    It cannot observe subprocesses or uvloop's C code; see ``guard_sidecars``.
     """
 
     def __init__(self) -> None:
@@ -48,3 +49,8 @@ def is_loopback(host: object) -> bool:
     except ValueError:
         return False
     return (getattr(ip, "ipv4_mapped", None) or ip).is_loopback
+
+
+def guard_sidecars() -> None:
+    """Make every sidecar that starts from here refuse a configuration with public relays or resolvers."""
+    os.environ["KUKURI_TEST_GUARD"] = "1"

@@ -61,6 +61,7 @@ def servers(net: Lab, stack: ExitStack) -> tuple[dict[str, Any], dict[str, str]]
         "dht": {"bootstrap_nodes": nodes},
         "dns": {"servers": [dns], "origins": ["iroh.test."]},
         "pkarr": {"relays": [relay]},
+        "relay": {"urls": []},
     }
     env = {
         "KUKURI_SIDECAR_ENABLE_LOCAL": "true",
@@ -69,6 +70,7 @@ def servers(net: Lab, stack: ExitStack) -> tuple[dict[str, Any], dict[str, str]]
         "KUKURI_SIDECAR_DNS__SERVERS": dns,
         "KUKURI_SIDECAR_DNS__ORIGINS": "iroh.test.",
         "KUKURI_SIDECAR_PKARR__RELAYS": relay,
+        "KUKURI_SIDECAR_RELAY__URLS": "",
     }
     return config, env
 

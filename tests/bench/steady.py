@@ -66,7 +66,8 @@ async def crowd(peers: int, topics: int) -> None:
         nodes = []
         for number in range(peers):
             net = {"bind_v4": f"{address(number)}:0", "bind_v6": None}
-            one = await Node.open(NodeOptions(ephemeral=True, config={**off, "net": net}), ignore)
+            config = {**off, "net": net, "relay": {"urls": []}}
+            one = await Node.open(NodeOptions(ephemeral=True, config=config), ignore)
             await tasks.start(one.run)
             await one.topics.join(
                 JoinRequest(TopicId.from_hex(topic_id(number % topics)), None, (), None, None)

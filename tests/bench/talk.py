@@ -46,7 +46,12 @@ class SidecarPair:
         first, second = (Host(Program([*home.prefix, *self._command], b"")) for home in self._homes)
         for host, home in zip((first, second), self._homes, strict=True):
             net = {"bind_v4": f"{home.address}:0", "bind_v6": None}
-            config = {"net": net, "dht": {"bootstrap_nodes": []}}
+            config = {
+                "net": net,
+                "dht": {"bootstrap_nodes": []},
+                "dns": {"origins": []},
+                "relay": {"urls": []},
+            }
             answered(host, request("initialize", {"api_version": 1, "ephemeral": True, "config": config}))
         info = answered(first, request("node.info"))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"

@@ -6,7 +6,7 @@ import socket
 import struct
 import sys
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from random import Random
 
@@ -20,11 +20,13 @@ from anyio.abc import SocketStream
 
 from kukuri_sidecar.errors import DnsFailure
 from kukuri_sidecar.net import dns as client
+from kukuri_sidecar.net import hosts
 from kukuri_sidecar.net import name_servers as resolv_conf
 from kukuri_sidecar.net.dns import look_up_txt
 from kukuri_sidecar.net.name_servers import MAX_SERVERS, name_servers, system_servers
 from kukuri_sidecar.net.udp import Address
 from kukuri_sidecar.proto.tally import Tally
+from kukuri_sidecar.wire.addr import HostPort
 
 pytestmark = pytest.mark.anyio
 
@@ -259,3 +261,49 @@ def test_so_many_servers_are_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 def test_the_system_has_servers() -> None:
     assert 1 <= len(system_servers()) <= 3
+
+
+@pytest.mark.parametrize(("rcode", "is_asked"), [(dns.rcode.REFUSED, True), (dns.rcode.NXDOMAIN, False)])
+async def test_the_fallback_is_asked_only_if_every_server_fails(
+    rcode: dns.rcode.Rcode, is_asked: bool
+) -> None:
+    async with (
+        serving(lambda question, _: refusing(question, dns.rcode.REFUSED)) as first,
+        serving(lambda question, _: refusing(question, rcode)) as second,
+        serving(lambda question, _: found(question)) as public,
+    ):
+        message, servers = None, [first.address, second.address]
+        with suppress(DnsFailure):
+            message = await look_up_txt(
+                NAME, servers, timeout_s=TIMEOUT_S, rng=Random(), tally=Tally(), fallback=[public.address]
+            )
+        assert (bool(message), bool(public.asked)) == (is_asked, is_asked)
+
+
+@pytest.mark.parametrize(
+    ("name", "error", "ips"),
+    [
+        ("Relay.example.", socket.EAI_AGAIN, ["192.0.2.1", "2001:db8::1"]),
+        ("relay.example", socket.EAI_NONAME, []),
+        *((name, socket.EAI_AGAIN, []) for name in ("printer", "nas.local", "a..example", "a." * 127 + "a")),
+    ],
+)
+async def test_host_names_fall_back_too(
+    name: str, error: int, ips: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def failing(_: HostPort) -> None:
+        raise socket.gaierror(error, "")
+
+    def by_alias(question: dns.message.Message, _: bool) -> bytes:
+        answer, [asked] = dns.message.make_response(question), question.question
+        ip = "192.0.2.1" if asked.rdtype.name == "A" else "2001:db8::1"
+        answer.answer.append(dns.rrset.from_text(asked.name, 30, "IN", "CNAME", "other.example."))
+        answer.answer.append(dns.rrset.from_text("other.example.", 30, "IN", asked.rdtype, ip))
+        return answer.to_wire()
+
+    async with serving(by_alias) as public:
+        monkeypatch.setattr(hosts, "_getaddrinfo", failing)
+        monkeypatch.setattr(hosts, "_fallback", [public.address])
+        monkeypatch.setattr(hosts, "FALLBACK_TIMEOUT_S", TIMEOUT_S)
+        assert [one.host for one in await hosts.resolve_host(HostPort(name, 443))] == ips
+        assert bool(public.asked) is bool(ips)

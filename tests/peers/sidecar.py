@@ -24,6 +24,7 @@ import anyio
 from anyio.abc import Process
 
 import produced
+from loopback_guard import guard_sidecars
 
 ROOT = Path(__file__).parents[2]
 BINARY = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
@@ -34,10 +35,13 @@ LOOPBACK = {  # nothing leaves the machine, not even a look-up of the public boo
     "dht": {"bootstrap_nodes": []},
     "dns": {"origins": []},
     "pkarr": {"relays": []},
+    "relay": {"urls": []},
     "enable_local": False,  # otherwise tests that run in parallel find each other
 }
 
 Json = dict[str, Any]  # any JSON object
+
+guard_sidecars()  # benchmarks and scripts import this module too, but not conftest.py
 
 
 class RpcError(Exception):
@@ -149,6 +153,7 @@ class Sidecar:
         if "data_dir" not in options:
             options.setdefault("ephemeral", True)
         merged = {**LOOPBACK, **(config or {})}
+        merged["relay"] = LOOPBACK["relay"] | merged["relay"]
         answer = await self.call("initialize", api_version=1, config=merged, **options)
         self.info = await self.call("node.info")
         return answer

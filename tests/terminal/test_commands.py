@@ -29,6 +29,7 @@ ALONE = {  # nothing leaves the machine
     "KUKURI_SIDECAR_ENABLE_DNS": "false",
     "KUKURI_SIDECAR_ENABLE_PKARR": "false",
     "KUKURI_SIDECAR_ENABLE_LOCAL": "false",
+    "KUKURI_SIDECAR_RELAY__URLS": "",
 }
 ENV = {**os.environ, **ALONE, "PYTHONPATH": str(ROOT / "sidecar"), "TERM": "xterm-256color"}
 NOBODY = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"

@@ -1,4 +1,4 @@
-"""Lookup of TXT records by DNS, as iroh does: staggered queries to all servers, the first answer counts.
+"""Lookup of records by DNS, as iroh does: staggered queries to all servers, the first answer counts.
 
 Each query has its own socket, and so a random port beside its random id: an attacker has to guess both to
 forge an answer. Its content is not trusted in any case. Only our own decoder, with its limits, reads it.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import anyio
@@ -21,6 +22,9 @@ from kukuri_sidecar.wire.dns_message import (
     FLAG_TRUNCATED,
     MAX_MESSAGE_BYTES,
     RCODE_MASK,
+    TYPE_A,
+    TYPE_AAAA,
+    TYPE_TXT,
     DnsMessage,
     decode_message,
 )
@@ -37,39 +41,68 @@ _LENGTH_BYTES = 2  # RFC 1035 section 4.2.2
 
 
 async def look_up_txt(
-    name: str, servers: Sequence[Address], *, timeout_s: float, rng: Rng, tally: Tally
+    name: str,
+    servers: Sequence[Address],
+    *,
+    timeout_s: float,
+    rng: Rng,
+    tally: Tally,
+    fallback: Sequence[Address] = (),
 ) -> DnsMessage | None:
     """Return the first answer with TXT records; None when every server says that there are none.
 
-    ``timeout_s`` applies to each query. Raises DnsFailure when a server did not answer and none had records.
+    ``timeout_s`` applies to each query. ``fallback`` is asked only if all ``servers`` have failed. Raises
+    DnsFailure when a server did not answer and none had records.
     """
-    look_up = _LookUp(name, servers, timeout_s, rng, tally)
-    async with anyio.create_task_group() as tasks:
-        for index, start_s in enumerate(STARTS_S):
-            tasks.start_soon(look_up.ask, index, start_s, tasks.cancel_scope)
+    look_up = await _LookUp(name, TYPE_TXT, servers, timeout_s, rng, tally).run()
+    if fallback and not look_up.is_answered:
+        second = await _LookUp(name, TYPE_TXT, fallback, timeout_s, rng, tally).run(until_first=True)
+        if second.is_answered:
+            return second.found
     if look_up.found is None and look_up.failures:
         server, reason = next(iter(look_up.failures.items()))
         raise DnsFailure(f"DNS server {server} for {name}: {reason}", server=server, reason=reason)
     return look_up.found
 
 
+async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float, rng: Rng) -> list[bytes]:
+    """Return the packed IP addresses of a host that are found within ``timeout_s``, IPv4 first."""
+    look_ups = [_LookUp(name, type_, servers, timeout_s, rng, Tally()) for type_ in (TYPE_A, TYPE_AAAA)]
+    with anyio.move_on_after(timeout_s):
+        async with anyio.create_task_group() as tasks:
+            for look_up in look_ups:
+                tasks.start_soon(partial(look_up.run, until_first=True))
+    return [ip for look_up in look_ups if look_up.found for ip in look_up.found.ips]
+
+
 class _LookUp:
     """Lookup of one name, with all servers in turn."""
 
     def __init__(
-        self, name: str, servers: Sequence[Address], timeout_s: float, rng: Rng, tally: Tally
+        self, name: str, type_: int, servers: Sequence[Address], timeout_s: float, rng: Rng, tally: Tally
     ) -> None:
         self._name = name
+        self._type = type_
         self._servers = servers
         self._timeout_s = timeout_s
         self._rng = rng
         self._tally = tally
         self._has_udp = False
+        self.is_answered = False  # by at least one server, with or without records
         self.found: DnsMessage | None = None
         self.failures: dict[str, str] = {}  # server -> reason, for servers without an answer so far
         self._final: set[Address] = set()  # servers whose answer will not change
 
-    async def ask(self, index: int, start_s: float, everything: anyio.CancelScope) -> None:
+    async def run(self, *, until_first: bool = False) -> _LookUp:
+        """Ask and return the finished lookup. ``until_first``: an answer without records ends it too."""
+        async with anyio.create_task_group() as tasks:
+            for index, start_s in enumerate(STARTS_S):
+                tasks.start_soon(self._ask, index, start_s, tasks.cancel_scope, until_first)
+        return self
+
+    async def _ask(
+        self, index: int, start_s: float, everything: anyio.CancelScope, until_first: bool
+    ) -> None:
         """Query the server whose turn it is; cancel ``everything`` when no other answer can matter."""
         await anyio.sleep(start_s * (1 + JITTER * (2 * self._rng.random() - 1)))
         server = self._servers[index % len(self._servers)]
@@ -88,7 +121,8 @@ class _LookUp:
             self.failures[server[0]] = exc.reason
         else:
             self._judge(server, message)
-            if self.found or len(self._final) == len(set(self._servers)):
+            is_enough = self.found or (until_first and self.is_answered)
+            if is_enough or len(self._final) == len(set(self._servers)):
                 everything.cancel()
         if server[0] in self.failures:
             self._tally.missed(server[0], DnsFailure.kind)
@@ -99,7 +133,8 @@ class _LookUp:
         rcode = message.flags & RCODE_MASK
         if rcode in (Rcode.NO_ERROR, Rcode.NAME_ERROR):
             self.failures.pop(server[0], None)
-            if message.records:
+            self.is_answered = True
+            if message.records if self._type == TYPE_TXT else message.ips:
                 self.found = message
                 return
         else:
@@ -109,7 +144,7 @@ class _LookUp:
 
     async def _exchange(self, server: Address, *, by_tcp: bool) -> DnsMessage:
         id_ = self._rng.getrandbits(16)
-        question = encode_question(self._name, id_)
+        question = encode_question(self._name, id_, self._type)
         if not by_tcp:
             try:
                 message = await self._by_udp(server, question, id_)

@@ -8,17 +8,39 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from random import SystemRandom
 from typing import Any
 
 import anyio
 from anyio import to_thread
 
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.net.dns import look_up_ips
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
 RESOLVE_TIMEOUT_S = 3.0  # the default of the setting dns.timeout_ms
 MAX_ADDRESSES_PER_NAME = 8
+FALLBACK_TIMEOUT_S = 1.5  # both lookups together stay below the 5 s in which an HTTP client must connect
+PRIVATE_SUFFIXES = (
+    ".local",
+    ".localhost",
+    ".localdomain",
+    ".internal",
+    ".home.arpa",
+    ".lan",
+    ".home",
+    ".corp",
+)
+
+_fallback: list[SocketAddr] = []
+
+
+def use_fallback(resolvers: Sequence[SocketAddr]) -> None:
+    """Set the resolvers to ask when the system's has failed; like that one, they serve the whole process."""
+    _fallback[:] = resolvers
 
 
 async def resolve_host(host: HostPort) -> tuple[SocketAddr, ...]:
@@ -28,13 +50,28 @@ async def resolve_host(host: HostPort) -> tuple[SocketAddr, ...]:
     """
     with suppress(ValueError):
         return (SocketAddr(str(ipaddress.ip_address(host.host)), host.port),)
-    answers: dict[SocketAddr, None] = {}
-    with anyio.move_on_after(RESOLVE_TIMEOUT_S), suppress(OSError, ValueError):
-        for *_, sockaddr in await _getaddrinfo(host):
-            ip = str(sockaddr[0])
-            if "%" not in ip and not ip.startswith("fe80:"):
-                answers[SocketAddr(ip, host.port)] = None
-    return tuple(answers)[:MAX_ADDRESSES_PER_NAME]
+    try:
+        with anyio.fail_after(RESOLVE_TIMEOUT_S):
+            ips = [str(sockaddr[0]) for *_, sockaddr in await _getaddrinfo(host)]
+    except ValueError:
+        return ()
+    except OSError as exc:
+        has_failed = isinstance(exc, TimeoutError) or exc.errno in (socket.EAI_AGAIN, socket.EAI_FAIL)
+        ips = await _ask_fallback(host.host) if has_failed else []
+    usable = dict.fromkeys(ip for ip in ips if "%" not in ip and not ip.startswith("fe80:"))
+    return tuple(SocketAddr(ip, host.port) for ip in usable)[:MAX_ADDRESSES_PER_NAME]
+
+
+async def _ask_fallback(name: str) -> list[str]:
+    name = name.lower().removesuffix(".")
+    if not _fallback or "." not in name or name.endswith((".", *PRIVATE_SUFFIXES)):
+        return []
+    try:
+        HostPort.parse(f"{name}:53")  # the host of a peer's relay URL may be no valid DNS name
+    except DecodeError:
+        return []
+    found = await look_up_ips(name, tuple(_fallback), timeout_s=FALLBACK_TIMEOUT_S, rng=SystemRandom())
+    return [str(ipaddress.ip_address(ip)) for ip in found]
 
 
 async def _getaddrinfo(host: HostPort) -> list[Any]:  # Any: as the socket module declares addresses

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.config.lower_layers import (
     binds,
     cannot_bind,
 )
+from kukuri_sidecar.node.config.public_servers import check_test_guard
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.service import NetworkChange, NodeContext
 
@@ -44,6 +45,7 @@ class LiveConfig:
             change = self._settings.propose(patch, persist=persist)
             if dry_run:
                 return Configured(change.changed, is_persisted=False)
+            check_test_guard(change.effective.config)
             sockets = self._bind(change.effective.config)
             try:
                 is_persisted = persist and await anyio.to_thread.run_sync(self._settings.save, change)

@@ -8,13 +8,21 @@ from collections.abc import Callable, Sequence
 import anyio
 from anyio.abc import TaskStatus
 
+from kukuri_sidecar.net.hosts import use_fallback
 from kukuri_sidecar.net.proxies import proxy_for
 from kukuri_sidecar.net.quic import Connection, ConnectionUser, QuicConfig, QuicEndpoint
 from kukuri_sidecar.net.relay_paths import Datagram, RelayPaths
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import binds, cannot_bind, quic_limits
+from kukuri_sidecar.node.config.public_servers import (
+    check_test_guard,
+    fallback_resolvers,
+    home_relays,
+    relay_token,
+)
 from kukuri_sidecar.node.service import Fill, NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
+from kukuri_sidecar.wire.relay_url import distinct_relays
 
 
 class Transport(Service):
@@ -22,6 +30,7 @@ class Transport(Service):
 
     def __init__(self, context: NodeContext) -> None:
         self._config = config = context.config
+        check_test_guard(config)
         self.accept: Callable[[Connection], ConnectionUser | None] | None = None
         self.connection_moved: Signal[Connection] = Signal()
         self.note_received: Signal[Connection, bytes] = Signal()
@@ -52,6 +61,7 @@ class Transport(Service):
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Bind the sockets and serve. Raises InvalidConfig when an address cannot be bound."""
+        use_fallback(fallback_resolvers(self._config))
         async with anyio.create_task_group() as tasks:
             try:
                 await tasks.start(self.endpoint.run)
@@ -66,6 +76,7 @@ class Transport(Service):
     def configure(self, config: Config) -> None:
         """Apply the limits, and close relay connections that were made with other settings."""
         before, self._config = self._config, config
+        use_fallback(fallback_resolvers(config))
         self.endpoint.configure(quic_limits(config))
         self.relays.is_on = config.relay.mode != "disabled"
         if not self.relays.is_on:
@@ -84,8 +95,9 @@ class Transport(Service):
         return self.endpoint.fill() | self.relays.fill()
 
     def observable(self) -> Sequence[str]:
-        """Name the relays in use."""
-        return [f"{url} sees our IP address and whom we reach through it" for url in self.relays.urls]
+        """Name the relays in use, and those among which the home relay is chosen."""
+        urls = distinct_relays([*home_relays(self._config), *self.relays.urls])
+        return [f"{url} sees our IP address and whom we reach through it" for url in urls]
 
     def _accept(self, connection: Connection) -> ConnectionUser | None:
         return self.accept(connection) if self.accept else None
@@ -94,4 +106,4 @@ class Transport(Service):
         return proxy_for(url, self._config.net.proxy_url, os.environ)
 
     def _token_for(self, url: str) -> str | None:
-        return self._config.relay.token if url in self._config.relay.urls else None
+        return relay_token(self._config, url)

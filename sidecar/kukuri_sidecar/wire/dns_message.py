@@ -1,4 +1,4 @@
-"""Codec for the part of DNS messages (RFC 1035) that endpoint records need: TXT answers.
+"""Codec for the part of DNS messages (RFC 1035) that we need: TXT, A and AAAA answers.
 
 Limits against hostile messages: 1,232 bytes, 64 records, 16 strings per TXT, 8 compression pointers per name,
 which must point backwards, and 4 KiB of expanded names and texts. Other types and classes, the authority
@@ -22,7 +22,7 @@ MAX_NAME_BYTES = 255  # RFC 1035 section 3.1, length bytes and root included
 MAX_LABEL_BYTES = 63
 MAX_STRING_BYTES = 255
 
-TYPE_TXT = 16
+TYPE_A, TYPE_TXT, TYPE_AAAA = 1, 16, 28
 CLASS_IN = 1
 FLAG_RESPONSE = 0x8000
 FLAG_TRUNCATED = 0x0200
@@ -60,6 +60,7 @@ class DnsMessage(NamedTuple):
     flags: int
     records: tuple[TxtRecord, ...]
     question: str | None = None
+    ips: tuple[bytes, ...] = ()  # packed, from A and AAAA answers
 
 
 def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_RESPONSE) -> bytes:
@@ -90,8 +91,10 @@ def decode_message(data: bytes) -> DnsMessage:
         reader.take(_QUESTION_TAIL_BYTES)
     if flags & FLAG_TRUNCATED:
         answers = 0
-    records = [record for _ in range(answers) if (record := reader.record()) is not None]
-    return DnsMessage(id_, flags, tuple(records), asked[0] if asked else None)
+    records = [reader.record() for _ in range(answers)]
+    texts = tuple(one for one in records if isinstance(one, TxtRecord))
+    ips = tuple(one for one in records if isinstance(one, bytes))
+    return DnsMessage(id_, flags, texts, asked[0] if asked else None, ips)
 
 
 def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> None:
@@ -151,12 +154,12 @@ class Reader:
         """Read a record up to its data."""
         return RecordHead(self.name(), *RECORD.unpack(self.take(RECORD.size)))
 
-    def record(self) -> TxtRecord | None:
-        """Read one record. None if it is not a TXT record of class IN."""
+    def record(self) -> TxtRecord | bytes | None:
+        """Read one record: a TXT record or a packed IP address of class IN, otherwise None."""
         name, type_, class_, ttl_s, size = self.head()
         if (type_, class_) != (TYPE_TXT, CLASS_IN):
-            self.take(size)
-            return None
+            data = self.take(size)
+            return data if class_ == CLASS_IN and (type_, size) in ((TYPE_A, 4), (TYPE_AAAA, 16)) else None
         return TxtRecord(name, ttl_s, self.strings(size))
 
     def strings(self, size: int) -> tuple[bytes, ...]:

@@ -64,11 +64,11 @@ class Question(NamedTuple):
     has_edns: bool
 
 
-def encode_question(name: str, id: int) -> bytes:
-    """Return a query to a resolver for the TXT records of ``name``. The answer may have 1,232 bytes."""
+def encode_question(name: str, id: int, type_: int = TYPE_TXT) -> bytes:
+    """Return a query to a resolver for the records of ``name``. The answer may have 1,232 bytes."""
     out = bytearray(HEADER.pack(id, _RECURSION_DESIRED, 1, 0, 0, 1))
     write_name(out, name, {})
-    return bytes(out + _QUESTION_TAIL.pack(TYPE_TXT, CLASS_IN) + _opt())
+    return bytes(out + _QUESTION_TAIL.pack(type_, CLASS_IN) + _opt())
 
 
 def decode_question(data: bytes) -> Question:

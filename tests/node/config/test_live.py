@@ -195,7 +195,7 @@ PROOFS: dict[str, Proof] = {
     "bandwidth.down_bytes_per_s": Proof(10_000, lambda node: caps(node)[1], 10_000),
     "bandwidth.adaptive": Proof(False, lambda node: node.topics.swarm._bandwidth.is_adaptive, False),
 }
-ELSEWHERE = dict.fromkeys(
+ELSEWHERE = {"dns.public_fallback": "tests/e2e/test_public_servers.py"} | dict.fromkeys(
     ("log.level", "log.format", "log.modules", "enable_local"), "tests/e2e/test_config.py"
 )
 FIELDS = _leaves()

@@ -317,6 +317,14 @@ class DnsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="DNS servers to ask, as `ip:port`. Empty: those of the operating system.",
         ),
     ] = []
+    public_fallback: Annotated[
+        bool,
+        Meta(
+            description="Ask the public resolvers of Cloudflare and Google for endpoints and host names when "
+            "every DNS server of the operating system has failed. Not used with `dns.servers`, in relay mode "
+            "`only`, on loopback, or while the search by DNS is off."
+        ),
+    ] = True
     timeout_ms: Annotated[
         int, Meta(ge=100, le=30_000, description="Time limit of one DNS query, in milliseconds.")
     ] = 3_000
@@ -392,6 +400,14 @@ class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     ] = 30
 
 
+PUBLIC_RELAYS = (  # iroh 1.4.1 src/defaults.rs
+    "https://use1-1.relay.n0.iroh.link./",
+    "https://usw1-1.relay.n0.iroh.link./",
+    "https://euc1-1.relay.n0.iroh.link./",
+    "https://aps1-1.relay.n0.iroh.link./",
+)
+
+
 class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """iroh relays: servers that forward encrypted packets between peers that cannot reach each other
     directly.
@@ -410,12 +426,15 @@ class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
         Meta(
             max_length=4,
             description="URLs of your relays. The node chooses the nearest one, through which others can "
-            "reach it. Relays of other peers need not be listed.",
+            "reach it. Relays of other peers need not be listed. Empty: none. The default is the public "
+            "relays of iroh, which are shared, rate-limited and without guarantee; a node that is bound only "
+            "to loopback skips them.",
         ),
-    ] = []
-    token: Annotated[str | None, Meta(description="Access token for your relays, if they require one.")] = (
-        None
-    )
+    ] = msgspec.field(default_factory=lambda: list(PUBLIC_RELAYS))
+    token: Annotated[
+        str | None,
+        Meta(description="Access token for your relays, if they require one; never sent to the public ones."),
+    ] = None
 
 
 class RendezvousConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -55,11 +55,6 @@ def uses_dht(config: Config) -> bool:
     return config.enable_dht and config.relay.mode != "only"
 
 
-def home_relays(config: Config) -> list[str]:
-    """Return the candidates for our home relay."""
-    return config.relay.urls if config.relay.mode != "disabled" else []
-
-
 def binds(config: Config) -> tuple[SocketAddr | None, SocketAddr | None]:
     """Return the bind addresses for IPv4 and IPv6; both are None in relay-only mode."""
     if config.relay.mode == "only":

@@ -24,7 +24,7 @@ ADVICE = {
     "pkarr_dead": "No pkarr relay can be used. Check `pkarr.relays` and `net.proxy_url`; peers are still "
     "found in other ways.",
     "relay_dead": "A relay of `relay.urls` does not answer, so peers that only it can reach stay away. Check "
-    "its URL, or name another one.",
+    "its URL, or name another one. The default relays need the internet: without it, set the list to `[]`.",
     "relay_refuses": "A relay of `relay.urls` is there but does not let us in: it is full, or wants another "
     "`relay.token`.",
     "peer_offline": "A bootstrap peer does not answer: it is switched off, has moved, or its firewall lets "

@@ -42,10 +42,12 @@ class DnsRecords:
         tally: Tally,
         *,
         timeout_s: float,
+        fallback: tuple[SocketAddr, ...] = (),
     ) -> None:
         tally.forget()
         self._origins = origins
         self._servers = servers
+        self._fallback = fallback
         self._own_addresses = own_addresses
         self._rng = rng
         self._tally = tally
@@ -61,7 +63,10 @@ class DnsRecords:
         """The queried name contains the endpoint id."""
         asked = ", ".join(map(str, self._servers)) or "the system's DNS servers"
         origins = ", ".join(self._origins)
-        return Disclosure(f"{asked} see our IP address, and with {origins} the endpoint ids that we look up")
+        seen = f"{asked} see our IP address, and with {origins} the endpoint ids that we look up"
+        if public := ", ".join(server.host for server in self._fallback):
+            seen += f"; if they all fail, the public resolvers {public} see these and the hosts we look up"
+        return Disclosure(seen)
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
         """Yield the answer for each origin. Raises RateLimited, and DnsFailure when every query failed."""
@@ -91,6 +96,11 @@ class DnsRecords:
         if not servers:
             servers = await to_thread.run_sync(system_servers, abandon_on_cancel=True)
         message = await look_up_txt(
-            name, servers, timeout_s=self._timeout_s, rng=self._rng, tally=self._tally
+            name,
+            servers,
+            timeout_s=self._timeout_s,
+            rng=self._rng,
+            tally=self._tally,
+            fallback=self._fallback,
         )
         return parse_records(message, name) if message else EndpointData()

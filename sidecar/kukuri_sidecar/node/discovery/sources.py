@@ -10,6 +10,7 @@ from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.lower_layers import uses_dht
+from kukuri_sidecar.node.config.public_servers import fallback_resolvers
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.dht import DhtRecords
 from kukuri_sidecar.node.discovery.discovery import Source
@@ -79,6 +80,7 @@ def _dns(config: Config, node: SourceContext) -> Iterable[Source]:
         node.rng,
         node.tallies["dns"],
         timeout_s=config.dns.timeout_ms / 1000,
+        fallback=fallback_resolvers(config),
     )
     return (Source(records),)
 

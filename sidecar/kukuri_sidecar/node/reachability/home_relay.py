@@ -8,12 +8,13 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import RelayUnavailable
-from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.lower_layers import home_relays
+from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
+from kukuri_sidecar.node.config.public_servers import home_relays
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
 
+PUBLIC_DELAY_S = 0.25  # loading TLS and four handshakes must not slow the first answers to the host
 MEASURE_S = 1.0  # how long we wait for faster relays after the first one has answered
 PATIENCE_S = 3.0  # a restarting relay is back by then, so that no published record has to change
 
@@ -25,14 +26,14 @@ class HomeRelay(Service):
         self.url: str | None = None
         self._paths = transport.relays
         self._changed = context.check_addresses
-        self._urls = tuple(home_relays(context.config))
+        self._urls = home_relays(context.config)
         self._news = anyio.Event()
         self._is_asked = False  # a new choice was requested
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
         """Choose among the configured relays from now on; an empty list means no home relay."""
-        if (urls := tuple(home_relays(config))) != self._urls:
+        if (urls := home_relays(config)) != self._urls:
             self._urls = urls
             self.choose_anew()
 
@@ -68,6 +69,8 @@ class HomeRelay(Service):
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Keep a home relay until cancelled; ``task_status`` is started at once."""
         task_status.started()
+        if self._urls == PUBLIC_RELAYS:
+            await anyio.sleep(PUBLIC_DELAY_S)
         while True:
             self._is_asked = False
             if self.url not in self._urls:

@@ -1,0 +1,60 @@
+"""Decides when a node uses the public relays and DNS resolvers."""
+
+from __future__ import annotations
+
+import os
+from ipaddress import ip_address
+
+from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
+from kukuri_sidecar.node.config.meaning import bind_address
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
+
+PUBLIC_RESOLVERS = (  # Cloudflare and Google, two of the providers that iroh falls back to
+    SocketAddr("1.1.1.1", 53),
+    SocketAddr("8.8.8.8", 53),
+    SocketAddr("2606:4700:4700::1111", 53),
+)
+TEST_GUARD = "KUKURI_TEST_GUARD"
+
+
+def home_relays(config: Config) -> tuple[str, ...]:
+    """Return the candidates for our home relay, as the configuration spells them."""
+    is_default = tuple(config.relay.urls) == PUBLIC_RELAYS
+    if config.relay.mode == "disabled" or (is_default and _is_on_loopback(config)):
+        return ()
+    return distinct_relays(config.relay.urls)
+
+
+def relay_token(config: Config, url: str) -> str | None:
+    """Return the token to send to a relay; only the application's own relays get it."""
+    is_own = is_among(url, config.relay.urls) and not is_among(url, PUBLIC_RELAYS)
+    return config.relay.token if is_own else None
+
+
+def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
+    """Return the resolvers to ask when all of the system's have failed."""
+    dns = config.dns
+    is_wanted = dns.public_fallback and config.enable_dns and dns.origins and not dns.servers
+    return (
+        PUBLIC_RESOLVERS if is_wanted and config.relay.mode != "only" and not _is_on_loopback(config) else ()
+    )
+
+
+def check_test_guard(config: Config) -> None:
+    """Raise InvalidConfig if a test has set ``TEST_GUARD`` and the node would use one of these servers."""
+    if not os.environ.get(TEST_GUARD):
+        return
+    for field, is_public, remedy in (
+        ("relay.urls", any(is_among(url, PUBLIC_RELAYS) for url in home_relays(config)), "[]"),
+        ("dns.public_fallback", bool(fallback_resolvers(config)), "false"),
+    ):
+        if is_public:
+            message = f"{field}: {TEST_GUARD} forbids public servers; set the field to {remedy}"
+            raise InvalidConfig(message, field=field, index=None)
+
+
+def _is_on_loopback(config: Config) -> bool:
+    binds = bind_address(config.net.bind_v4, "net.bind_v4"), bind_address(config.net.bind_v6, "net.bind_v6")
+    return all(ip_address(address.host).is_loopback for address in binds if address)
