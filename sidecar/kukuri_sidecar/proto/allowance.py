@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-BURST_S = 0.1  # our choice: over ten seconds this burst adds 1 % to the cap
+# The burst is this many seconds of traffic, so a ten-second average exceeds the cap by at most 1 %.
+BURST_S = 0.1
 
 
 class Allowance:
@@ -22,12 +23,15 @@ class Allowance:
         self._promised = 0
 
     def promise(self, size: int, now: float) -> None:
-        """Count ``size`` bytes that are about to pass. They are not counted again when they do."""
+        """Charge ``size`` bytes in advance; they are not charged again when they appear in the byte total."""
         self._promised += size
         self._bucket.charge(now, size)
 
     def wait_s(self, total: int, now: float) -> float:
-        """Return the seconds until more bytes may pass, 0.0 for now. ``total`` bytes have passed so far."""
+        """Return the seconds until the cap allows more traffic, or 0.0 if it does now.
+
+        ``total`` is the current value of the caller's byte counter.
+        """
         passed, self._total = total - self._total, total
         promised = min(passed, self._promised)
         self._promised -= promised

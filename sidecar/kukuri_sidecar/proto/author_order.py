@@ -1,4 +1,4 @@
-"""Reorder buffer: delivers each author's messages by sequence number, waiting only briefly for a gap."""
+"""Reorder buffer: delivers each author's messages in sequence, waiting only briefly for missing messages."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ from typing import Generic, TypeVar
 KeyT = TypeVar("KeyT", bound=Hashable)
 ItemT = TypeVar("ItemT")
 
-HOLD_S = 0.2  # a longer wait would let one lost message delay a conversation
-MAX_HELD = 1_024  # held messages of all authors
-MAX_HELD_BYTES = 4 << 20  # total size of the held messages
-MAX_KEYS = (
-    10_000  # keys (author and session) whose next number is known; the least recently used is evicted first
-)
+HOLD_S = 0.2  # Longest wait for a missing message; kept short so that one loss does not stall a conversation.
+MAX_HELD = 1_024  # Limit on buffered messages, over all authors.
+MAX_HELD_BYTES = 4 << 20  # Limit on the total size of the buffered messages.
+# The next sequence number is tracked for this many author sessions; the least recently used is evicted.
+MAX_KEYS = 10_000
 
 
 @dataclass(slots=True)
@@ -39,8 +38,8 @@ class AuthorOrder(Generic[KeyT, ItemT]):
     def __init__(self) -> None:
         self._next: dict[KeyT, int] = {}
         self._held: dict[KeyT, dict[int, _Held[KeyT, ItemT]]] = {}
-        # In order of arrival, which is also the order of deadlines. Released items stay in here until their
-        # deadline.
+        # Buffered items in order of arrival, and thus of deadline. An item that is delivered early stays in
+        # this queue until its deadline.
         self._line: deque[_Held[KeyT, ItemT]] = deque()
         self._held_count = 0
         self._held_bytes = 0
@@ -49,7 +48,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return self._held_count
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {
             "held_messages": (self._held_count, MAX_HELD),
             "held_bytes": (self._held_bytes, MAX_HELD_BYTES),
@@ -60,7 +59,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         """Take an item of ``size`` bytes; return the items that can be delivered now, in order."""
         expected = self._next.get(key, 1)
         if number < expected or number in self._held.get(key, ()):
-            return [item]  # late, or the author used a number twice; deliver it anyway
+            return [item]  # The item is late or repeats a sequence number; deliver it out of order.
         if number == expected:
             return [item, *self._move_on(key, number + 1)]
         held = _Held(key, number, item, size, now + HOLD_S)
@@ -88,7 +87,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         """Skip the gap before ``held``; return the items that this releases."""
         waiting = self._held.get(held.key, {})
         if waiting.get(held.number) is not held:
-            return []  # already released
+            return []  # The item was already delivered.
         ready = [self._release(waiting[number]) for number in sorted(waiting) if number <= held.number]
         return ready + self._move_on(held.key, held.number + 1)
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Hashable
 from math import inf, nextafter
 
-ROUNDING_S = 1e-9  # a shorter wait is a floating-point error and counts as no wait
+ROUNDING_S = 1e-9  # Waits below this are floating-point error and count as zero.
 
 
 class TokenBucket:
-    """Holds up to ``burst`` tokens and gains ``rate_per_s`` (> 0); starts full."""
+    """A token bucket that starts full, holds ``burst`` tokens and refills at ``rate_per_s`` (> 0)."""
 
     __slots__ = ("_at", "_burst", "_rate", "_tokens")
 
@@ -17,14 +17,15 @@ class TokenBucket:
         self._rate = rate_per_s
         self._burst = burst
         self._tokens = burst
-        self._at = -inf  # the time for which ``_tokens`` is valid: when tokens were last taken
+        self._at = -inf  # The time at which ``_tokens`` was last updated.
 
     def take(self, now: float, tokens: float = 1.0) -> bool:
         """Take ``tokens`` if that many are available; say whether they were."""
         if now < self._ready_at(tokens):
             return False
         self._fill(now)
-        self._tokens = max(0.0, self._tokens - tokens)  # the sum in ``_fill`` may round below ``tokens``
+        # Clamp at zero, because rounding in ``_fill`` may leave slightly fewer than ``tokens``.
+        self._tokens = max(0.0, self._tokens - tokens)
         return True
 
     def charge(self, now: float, tokens: float) -> float:
@@ -35,10 +36,11 @@ class TokenBucket:
         return wait_s if wait_s > ROUNDING_S else 0.0
 
     def wait_s(self, now: float, tokens: float = 1.0) -> float:
-        """Return the seconds until ``take(now + wait_s)`` succeeds; ``inf`` for more than the burst."""
+        """Return the seconds until ``tokens`` can be taken; ``inf`` if they exceed the bucket's capacity."""
         ready = self._ready_at(tokens)
         wait = max(0.0, ready - now)
-        while now + wait < ready:  # the difference was rounded down
+        # Correct floating-point rounding, so that the caller never wakes too early.
+        while now + wait < ready:
             wait = nextafter(wait, inf)
         return wait
 
@@ -55,7 +57,7 @@ class TokenBucket:
 
 
 class BucketPerKey:
-    """One token bucket per key, for the ``most`` recently used keys.
+    """One token bucket per key, in an LRU cache with up to ``most`` entries.
 
     An evicted key starts again with a full bucket.
     """

@@ -66,7 +66,7 @@ class OrderedSet(MutableSet[T]):
         return len(self._items)
 
     def add(self, value: T) -> None:
-        """Add ``value`` at the end, or leave it where it is."""
+        """Append ``value``; a value that is already present keeps its position."""
         self._items[value] = None
 
     def discard(self, value: T) -> None:
@@ -78,7 +78,7 @@ class OrderedSet(MutableSet[T]):
 
 
 def pick(rng: Rng, items: Sequence[T]) -> T | None:
-    """Return one random item, or None of an empty sequence."""
+    """Return one random item, or None if the sequence is empty."""
     return items[rng.randrange(len(items))] if items else None
 
 
@@ -92,21 +92,20 @@ def sample(rng: Rng, items: Sequence[T], count: int) -> list[T]:
     return pool[:count]
 
 
-STALE_TIMERS = 64  # the heap may hold this many more stale entries than live ones
+STALE_TIMERS = 64  # The timer heap is compacted when stale entries outnumber live ones by more than this.
 
 
 class Timers(Generic[T]):
     """Keyed deadlines with a stable order: equal times fire in the order they were set.
 
-    The heap stays below twice the number of armed keys and ``STALE_TIMERS``, however often keys are set
-    again.
+    However often keys are rearmed, ``set`` keeps the heap within ``2 * len(self) + STALE_TIMERS`` entries.
     """
 
     __slots__ = ("_due", "_heap", "_serial")
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, T]] = []
-        self._due: dict[T, int] = {}  # key -> serial of its live entry
+        self._due: dict[T, int] = {}  # Maps each armed key to the serial number of its valid heap entry.
         self._serial = 0
 
     def set(self, key: T, at: float) -> None:
@@ -129,7 +128,7 @@ class Timers(Generic[T]):
         return len(self._due)
 
     def deadline(self) -> float:
-        """Return the earliest armed time, ``inf`` without any."""
+        """Return the earliest deadline, or ``inf`` if no timer is armed."""
         heap = self._heap
         while heap and self._due.get(heap[0][2]) != heap[0][1]:
             heapq.heappop(heap)

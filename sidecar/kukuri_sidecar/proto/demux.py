@@ -30,4 +30,5 @@ def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
         return Kind.QUIC
     if first == 0x64 and 0x30 <= datagram[1] <= 0x39:
         return Kind.KRPC
-    return Kind.QUIC if first & 0x40 else Kind.UNKNOWN  # may be a stateless reset
+    # With QUIC's fixed bit set, a packet with an unknown connection id may be a stateless reset.
+    return Kind.QUIC if first & 0x40 else Kind.UNKNOWN

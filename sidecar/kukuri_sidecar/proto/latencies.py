@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import deque
 from math import ceil
 
-MAX_KEPT = 128  # enough for a 95th percentile; older samples say little about the present
+# This many recent samples are kept: enough for a 95th percentile that reflects current conditions.
+MAX_KEPT = 128
 
 
 class Latencies:
-    """Takes times in seconds and returns whole milliseconds, None before the first sample."""
+    """Latency samples, added in seconds and reported in whole milliseconds (None while there are none)."""
 
     __slots__ = ("_kept", "count")
 

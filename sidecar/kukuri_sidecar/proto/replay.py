@@ -7,16 +7,17 @@ from typing import Generic, TypeVar
 
 KeyT = TypeVar("KeyT", bound=Hashable)
 
-WINDOW = 128  # a message that is further behind the newest one of its author counts as a replay
-MAX_KEYS = 10_000  # authors and sessions; the least recently used is evicted first
+WINDOW = 128  # A message this many sequence numbers or more behind its author's newest counts as a replay.
+MAX_KEYS = 10_000  # Windows are kept for this many author sessions; the least recently used is evicted.
 
 
 class ReplayWindows(Generic[KeyT]):
-    """Keeps the highest number of each key, and a bitmap of the ``WINDOW`` numbers below it."""
+    """Keeps each key's highest sequence number, and a bitmap of which of the last ``WINDOW`` were seen."""
 
     def __init__(self, max_keys: int = MAX_KEYS) -> None:
         self._max_keys = max_keys
-        self._windows: dict[KeyT, tuple[int, int]] = {}  # key -> (top, bitmap; bit i = top - i was seen)
+        # Maps each key to (highest sequence number, bitmap); bit i is set if ``highest - i`` was seen.
+        self._windows: dict[KeyT, tuple[int, int]] = {}
 
     def __len__(self) -> int:
         return len(self._windows)

@@ -15,26 +15,28 @@ from math import inf
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_RATED = 4_096  # peers; the least recently active one is forgotten, together with its ban
+# Scores are kept for this many peers; the least recently active peer is evicted, even if it is banned.
+MAX_RATED = 4_096
 KEPT_S = 3_600.0  # how long a score is kept after the peer's last activity
 
-FADING = 0.9  # faults and merits are multiplied by this every ``FADING_S``
+FADING = 0.9  # Fault points and message counts decay by this factor every ``FADING_S`` seconds.
 FADING_S = 10.0
 PER_MINUTE, MOST_MINUTES = 0.1, 30
 PER_MESSAGE, MOST_MESSAGES = 0.05, 100
 
 BANNED_BELOW = -50.0
-FIRST_BAN_S = 300.0  # each further ban lasts twice as long
+FIRST_BAN_S = 300.0  # Length of a peer's first ban; each further ban is twice as long as the last.
 LONGEST_BAN_S = 86_400.0
-BAN_SPREAD = 0.25  # random share of the ban's length, either way, so that its end cannot be predicted
+# A ban's length varies at random by up to this fraction, so that its end cannot be predicted.
+BAN_SPREAD = 0.25
 
 
 class Fault(StrEnum):
     """A violation that only a broken or hostile program commits."""
 
-    FLOOD = "flood"  # counted once for each second above the rate limit
-    MALFORMED = "malformed"  # sent a frame that cannot be decoded
-    FALSE_PROMISES = "false_promises"  # announced a message that no peer could deliver
+    FLOOD = "flood"  # The peer exceeded the rate limit; each second counts as one fault.
+    MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
+    FALSE_PROMISES = "false_promises"  # The peer announced a message that nobody could deliver.
 
 
 _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
@@ -42,7 +44,7 @@ _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
 
 @dataclass(frozen=True, slots=True)
 class Ban:
-    """Why and until when (monotonic seconds) a peer is refused. ``count`` is the number of its bans."""
+    """Why and until when (monotonic seconds) a peer is banned; ``count`` is how often it has been banned."""
 
     reason: Fault
     until: float
@@ -51,13 +53,13 @@ class Ban:
 
 @dataclass(slots=True)
 class _Rating:
-    """The record of one peer. ``faults`` and ``messages`` decay; their values are as of ``at``."""
+    """One peer's reputation. ``faults`` and ``messages`` decay over time and were last decayed at ``at``."""
 
     at: float
     heard_at: float
     faults: float = 0.0
     messages: float = 0.0
-    since: float = inf  # when it connected; inf while it is not connected
+    since: float = inf  # When the peer connected; inf while it is disconnected.
     ban: Ban | None = None
     seen: dict[Fault, int] = field(default_factory=dict)
 
@@ -80,7 +82,8 @@ class Score:
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
-        self._ratings: dict[EndpointId, _Rating] = {}  # most recently active last
+        # The least recently active peer comes first, for eviction.
+        self._ratings: dict[EndpointId, _Rating] = {}
 
     def __len__(self) -> int:
         return len(self._ratings)
@@ -109,7 +112,7 @@ class Score:
         self._rating(peer, now).since = now
 
     def disconnected(self, peer: EndpointId, now: float) -> None:
-        """Stop counting. Forget disconnected peers without activity for ``KEPT_S``, except banned ones."""
+        """Reset the peer's connected time; also forget unbanned, disconnected peers idle for ``KEPT_S``."""
         if peer in self._ratings:
             self._rating(peer, now).since = inf
         for other, rating in list(self._ratings.items()):
@@ -123,7 +126,8 @@ class Score:
         rating = self._ratings.get(peer)
         if rating:
             rating.heard_at = now
-            rating.messages += 1  # without ``fade``, which is too slow to call for every message
+            # The decay (``fade``) is skipped here, as it is too slow to run for every message.
+            rating.messages += 1
 
     def broke(
         self, peer: EndpointId, fault: Fault, now: float, *, count: int = 1, weight: int = 0

@@ -1,32 +1,37 @@
-"""Limit on unacknowledged bytes to one peer, which keeps the queue short so that urgent messages arrive soon.
+"""Limits unacknowledged bytes to one peer, which keeps queues short so that urgent messages arrive soon.
 
-One write at a time is measured until it is acknowledged. If two in a row took much longer than the minimum of
-this path, there is a standing queue, in our stack or in a router (as in CoDel). The limit then becomes a
-little more than the bandwidth-delay product. To find out whether the path itself became slower, the window
-lets everything be acknowledged and then measures a single write. Without that, a queue filled by other
-senders would shrink our limit more and more.
+One write at a time is timed until it is acknowledged. If two in a row take much longer than the path's
+minimum delay, there is a standing queue (as in CoDel), in our stack or in a router. The limit then becomes a
+little more than the bandwidth-delay product.
+
+To find out whether the path itself became slower, the window drains and then times a single write. Otherwise
+a queue filled by other senders would keep shrinking our limit.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-STANDING_S = 0.15  # a longer delay above the path's minimum is a standing queue; below it the limit grows
-LATE_S = 0.3  # delay above the path's minimum after which writing stops; longer than a retransmission
+# A delay that exceeds the path's minimum by more than this indicates a standing queue; otherwise the window
+# grows.
+STANDING_S = 0.15
+# Writing stops when an acknowledgement is overdue by this much, which is more than a retransmission takes.
+LATE_S = 0.3
 SLACK_S = 0.1  # queueing delay that the limit allows, so that the path is never idle
-FLOOR_BYTES = 2_400  # two packets, the minimum congestion window of RFC 9002
-CEILING_BYTES = 1 << 20  # above it the limit has no effect, see MAX_BACKLOG_BYTES in gossip_link
+FLOOR_BYTES = 2_400  # The smallest window is two packets, like the minimum congestion window of RFC 9002.
+# A window above this size becomes unlimited, as ``gossip_link.MAX_BACKLOG_BYTES`` is stricter anyway.
+CEILING_BYTES = 1 << 20
 GROWTH = 1.25
-PAUSE_S = 0.03  # minimum time between measurements, so that most writes are not measured
-LEAST_S = 0.001  # lower bound of a measured time, whatever ACK delay the peer reports
-TRUST_S = 5.0  # the path's minimum delay is measured again if no write reaches it for this long
+PAUSE_S = 0.03  # While the window is unlimited, delay samples are this far apart, so most writes go untimed.
+LEAST_S = 0.001  # Delay samples are at least this long, however large an ACK delay the peer reports.
+TRUST_S = 5.0  # The path's minimum delay is measured anew if no write has been that fast for this long.
 
 
 class SendWindow:
-    """The limit for one peer, in bytes: ``limit`` is ``inf`` while there is no standing queue.
+    """Computes ``limit``, the unacknowledged bytes allowed to one peer (``inf`` without a standing queue).
 
-    The driver measures one write at a time. It calls ``wrote`` for a write when ``now >= watch_at``, then
-    ``acknowledged``; and it calls ``hold`` when it is about to write and ``now >= late_at``.
+    One write is timed at a time. After a write, call ``wrote`` if ``now >= watch_at``, and ``acknowledged``
+    once that write is acknowledged. Before a write, call ``hold`` if ``now >= late_at``.
     """
 
     __slots__ = (
@@ -46,31 +51,31 @@ class SendWindow:
     def __init__(self) -> None:
         self.limit: float = inf
         self.late_at = inf
-        self.watch_at = -inf  # when the next write should be measured
-        self._usual: float | None = None  # the previous limit, while ``hold`` is in force
-        self._own_s = inf  # the shortest time of a write: the path's minimum
+        self.watch_at = -inf  # The first write after this time is timed until its acknowledgement.
+        self._usual: float | None = None  # Saves the limit while ``hold`` has set it to 0.
+        self._own_s = inf  # The path's minimum delay: the shortest time from a write to its acknowledgement.
         self._own_at = -inf
-        self._before_s = 0.0  # the time of the previous measured write
-        self._rate = 0.0  # bytes/s while there was a standing queue
+        self._before_s = 0.0  # How long the previous timed write took to be acknowledged.
+        self._rate = 0.0  # Delivery rate in bytes/s, measured when the path was last congested.
         self._at = 0.0
         self._size = 0
         self._is_alone = False
 
     def wrote(self, size: int, before: int, now: float) -> None:
-        """Measure a write of ``size`` bytes, which follows ``before`` unacknowledged bytes."""
+        """Start timing a write of ``size`` bytes; ``before`` is the unacknowledged bytes ahead of it."""
         self._at, self._size, self._is_alone = now, size + before, not before
         self.late_at = now + self._own_s + LATE_S
         self.watch_at = inf
 
     def hold(self) -> None:
-        """Stop writing until the measured write is acknowledged.
+        """Close the window until the overdue write is acknowledged.
 
-        It is late, so the link may have become slow, and then its queue would fill at once.
+        The path may have become slow, in which case further writes would quickly fill its queue.
         """
         self._usual, self.limit, self.late_at = self.limit, 0, inf
 
     def forget(self) -> None:
-        """Give up the measured write, which will never be acknowledged, and measure the next one."""
+        """Stop timing a write that will never be acknowledged; the next write is timed instead."""
         if self._usual is not None:
             self.limit, self._usual = self._usual, None
         self.late_at, self.watch_at = inf, -inf
@@ -80,7 +85,7 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
-        # Undo ``hold``: one late write may only mean a lost packet.
+        # Reopen the window if ``hold`` closed it: one late acknowledgement may only mean a lost packet.
         if self._usual is not None:
             self._rate = self._size / took_s
             self.limit, self._usual = min(self._usual, self._fitting()), None
@@ -90,8 +95,8 @@ class SendWindow:
         least_s, self._before_s = min(took_s, self._before_s), took_s
         if least_s > self._own_s + STANDING_S:
             self._rate = self._size / took_s
-            # With a limit of 0, everything is acknowledged first; then a single write shows the path's
-            # minimum.
+            # If the path's minimum delay is outdated, drain the queue with a limit of 0, so that the next
+            # write measures that delay again.
             self.limit = 0 if now >= self._own_at + TRUST_S else self._fitting()
         elif is_proof:
             self.limit = self._fitting()

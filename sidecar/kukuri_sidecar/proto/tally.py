@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-MAX_SERVERS = 32  # our limit; a configuration has a few servers, and the latest queried ones are kept
+# Failures are tracked for this many recently queried servers; a typical configuration has only a few.
+MAX_SERVERS = 32
 
 
 class Tally:
-    """Counters that only grow. Cancelled queries are neither ``ok`` nor ``failed``."""
+    """Cumulative counts of queries by outcome. Cancelled queries are neither ``ok`` nor ``failed``."""
 
     __slots__ = ("failed", "failing", "last_error", "ok", "ok_at", "queries")
 
@@ -14,9 +15,9 @@ class Tally:
         self.queries = 0
         self.ok = 0
         self.failed = 0
-        self.ok_at: float | None = None  # monotonic seconds
-        self.last_error: str | None = None  # an error kind
-        self.failing: dict[str, int] = {}  # server -> failures since its last answer
+        self.ok_at: float | None = None  # Time of the last answer, in monotonic seconds.
+        self.last_error: str | None = None  # The error kind of the last failed query.
+        self.failing: dict[str, int] = {}  # Number of consecutive failures of each server.
 
     def asked(self) -> None:
         """Count a query that is being sent."""
@@ -35,7 +36,7 @@ class Tally:
         self._note(server, self.failing.get(server, 0) + 1)
 
     def forget(self) -> None:
-        """Forget the servers, because other ones are used from now on. The totals stay."""
+        """Clear the per-server failure counts because the servers changed; the totals are kept."""
         self.failing.clear()
 
     def _note(self, server: str, failures: int) -> None:

@@ -4,6 +4,6 @@
 the host's messages, ``deliveries`` passes received ones on, ``swarm`` drives the gossip core over one
 ``gossip_link`` per peer, and ``link_watch`` closes links that no longer respond.
 
-Payloads wait in ``held_payloads``, in front of QUIC, while a peer's path or the configured bandwidth takes
-no more; all other frames overtake them.
+While a peer's path is congested or the upload cap is reached, payloads wait in ``held_payloads`` instead of
+being written to QUIC, so that control frames can overtake them.
 """

@@ -13,9 +13,9 @@ class Bandwidth:
     """The upload and the download cap. Without caps nothing is counted and every call is cheap."""
 
     def __init__(self, config: BandwidthConfig, carried: Callable[[], tuple[int, int]]) -> None:
-        """``carried`` returns the number of bytes sent and received so far, for whatever purpose."""
+        """``carried`` returns the node's total (bytes sent, bytes received), including non-gossip traffic."""
         self.is_adaptive = config.adaptive
-        self.is_up_capped = False  # False: ``up_wait_s`` always returns 0
+        self.is_up_capped = False  # True if an upload cap is set; without a cap ``up_wait_s`` returns 0.
         self.counters = HeldCounters()
         self._carried = carried
         self._caps = (0, 0)
@@ -40,10 +40,10 @@ class Bandwidth:
         return 0.0 if self._up is None else self._up.wait_s(self._carried()[0], now)
 
     def down_wait_s(self, now: float) -> float:
-        """Return the seconds until peers may send more."""
+        """Return the seconds until the download cap allows receiving more data."""
         return 0.0 if self._down is None else self._down.wait_s(self._carried()[1], now)
 
     def promise(self, size: int, now: float) -> None:
-        """Count a payload that is being written now and will leave later."""
+        """Charge ``size`` bytes to the upload cap now, before QUIC actually sends them."""
         if self._up is not None:
             self._up.promise(size, now)

@@ -16,13 +16,17 @@ from kukuri_sidecar.proto.gossip.events import Delivered
 from kukuri_sidecar.wire.hashes import tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-_Author = tuple[str, str | None, int | None]  # messages numbered together: topic, author, session
+# (Topic, author, session): each such triple has its own sequence numbers.
+_Author = tuple[str, str | None, int | None]
 
 INVALID_EVENT_EVERY = 100  # ``topic.invalid`` reports the first and every 100th invalid message
 
 
 class Deliveries:
-    """Delivers the messages of ``topics``, a live view of the joined ones. Call it on the event loop."""
+    """Validates received messages and emits them as events. Use it on the event loop only.
+
+    ``topics`` is the caller's mapping of joined topics, which the caller keeps up to date.
+    """
 
     def __init__(
         self,
@@ -40,10 +44,11 @@ class Deliveries:
         self._emit = emit
         self._wall_ms = wall_ms
         self._order: AuthorOrder[_Author, TopicMessageEvent] = AuthorOrder()
-        self._opened: OpenedEnvelope | None = None  # the validated message that the core delivers next
+        # ``accept`` stores the validated message here for the ``deliver`` call that follows.
+        self._opened: OpenedEnvelope | None = None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {**self._order.fill(), **self._envelopes.fill()}
 
     def accept(self, topic_id: TopicId, sender: EndpointId, content: bytes, now: float) -> bool:
@@ -82,7 +87,8 @@ class Deliveries:
             author_session=opened.author_session,
             author_seq=opened.author_seq,
         )
-        if topic.mode is Mode.SIGNED and message.round is not None:  # scope neighbors keeps its order
+        # Neighbours-only messages (``round`` is None) travel over one stream, so they need no reordering.
+        if topic.mode is Mode.SIGNED and message.round is not None:
             self._emit_in_order(event, anyio.current_time())
         else:
             self._tell(event)
@@ -92,7 +98,7 @@ class Deliveries:
         self._emit(message)
 
     def _emit_in_order(self, event: TopicMessageEvent, now: float) -> None:
-        """Report a message of a signed topic, after waiting a while for the author's missing earlier ones."""
+        """Emit a signed message in its author's sequence order, waiting briefly if there is a gap."""
         key = (event.topic_id, event.author, event.author_session)
         self._emit_joined(self._order.take(key, event.author_seq or 0, event, len(event.payload_b64), now))
         self._book_order()

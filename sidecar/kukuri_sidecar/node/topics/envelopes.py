@@ -14,13 +14,16 @@ from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope, parse_envelop
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 
-MAX_AGE_MS = 120_000  # an older message may be a replay
-MAX_AHEAD_MS = 30_000  # tolerance for clocks that differ
-AUTHOR_PER_S = 50.0  # messages accepted of each author
+MAX_AGE_MS = 120_000  # Messages older than this are rejected, as they may be replays.
+MAX_AHEAD_MS = 30_000  # A timestamp may be this far in the future, to tolerate clock skew.
+AUTHOR_PER_S = 50.0  # We accept this many messages per second from each author.
 AUTHOR_BURST = 200.0
-OWN_BURST = 100.0  # half of what receivers accept, because delayed messages may arrive together
-MAX_WAIT_S = 90.0  # longest wait in a queue: leaves 30 s for transport, repairs and clocks that differ
-MAX_AUTHORS = 10_000  # authors with a token bucket; the least recently heard one is evicted
+# Our own burst is half of what receivers accept, because delayed messages may arrive together.
+OWN_BURST = 100.0
+# A signed message may be queued for this long, which leaves 30 s of ``MAX_AGE_MS`` for delivery and clock
+# skew.
+MAX_WAIT_S = 90.0
+MAX_AUTHORS = 10_000  # Rate limits are tracked for this many authors; the least recently seen is evicted.
 
 
 class Mode(StrEnum):
@@ -65,21 +68,22 @@ class Envelopes:
         self._secret = secret
         self._wall_ms = wall_ms
         first = rng.getrandbits(32)
-        # Messages for neighbours only have their own session, so that other members see no gap in numbers.
+        # Neighbours-only messages use a second session id with its own sequence numbers. Otherwise members
+        # that never receive these messages would see gaps.
         self._sessions = (first, first ^ 1)
         self._next_seq: dict[tuple[TopicId, int], int] = {}
         self._windows: ReplayWindows[tuple[TopicId, EndpointId, int]] = ReplayWindows()
         self._rates: dict[EndpointId, TokenBucket] = {}
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {
             "authors": (len(self._rates), MAX_AUTHORS),
             "author_sessions": (len(self._windows), MAX_KEYS),
         }
 
     def seal(self, topic_id: TopicId, payload: bytes, *, neighbors_only: bool = False) -> bytes:
-        """Return the signed content to publish; the numbers of each topic and scope rise without gaps."""
+        """Return ``payload`` in a signed envelope, with the next sequence number of this topic and scope."""
         session = self._sessions[neighbors_only]
         seq = self._next_seq.get((topic_id, session), 1)
         self._next_seq[topic_id, session] = seq + 1
@@ -119,7 +123,7 @@ class Envelopes:
             return Flaw.REPLAYED
         if not verify_envelope(envelope, topic_id):
             return Flaw.BAD_SIGNATURE
-        # Checked after the signature, although cheaper: forgeries must not use up an honest author's rate.
+        # The rate limit comes after the signature check, so that forgeries cannot use up an author's tokens.
         return None if self._rate(envelope.author).take(now) else Flaw.TOO_MANY
 
     def _rate(self, author: EndpointId) -> TokenBucket:

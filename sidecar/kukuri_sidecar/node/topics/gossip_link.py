@@ -23,10 +23,13 @@ from kukuri_sidecar.proto.send_window import SendWindow
 from kukuri_sidecar.wire.gossip_messages import MIN_MAX_MESSAGE_BYTES, FrameReader, stream_header
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_BACKLOG_BYTES = 512 * 1024  # unacknowledged, per connection; above it payloads are dropped
-MAX_EARLY_FRAMES = 16_384  # limit of ``_early``: as many payloads as the peer's flow control credit covers
+# Payloads are dropped while a connection has more than this many bytes queued or unacknowledged.
+MAX_BACKLOG_BYTES = 512 * 1024
+# Limit on received frames buffered while a peer exceeds its rate; sized to cover the flow control window.
+MAX_EARLY_FRAMES = 16_384
 BAD_FRAME_CODE = 1
-CLOSE_GOODBYE = "close from disconnect"  # the reason text of a Rust node; code 0
+# iroh-gossip closes connections with this reason phrase and error code 0.
+CLOSE_GOODBYE = "close from disconnect"
 
 
 @dataclass
@@ -38,7 +41,7 @@ class Traffic:
 
 
 class LinkOwner(Protocol):
-    """Callbacks of a link."""
+    """The callbacks through which a ``GossipLink`` reports to its owner."""
 
     traffic: Traffic
 
@@ -52,15 +55,16 @@ class LinkOwner(Protocol):
         """Cancel an earlier ``hold_credit``."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Handle forwarded payloads that were dropped after waiting too long."""
+        """Handle payloads that we were to forward but dropped from the link's send queue."""
 
     def await_turn(self, link: GossipLink) -> None:
         """Call ``link.release`` when the upload cap allows the link to send."""
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Handle the end of the peer's last stream; ``is_polite``: the peer sent a Disconnect before.
+        """Handle the end of the peer's last stream.
 
-        Otherwise the send half of a Rust peer may be dead: an oversize message ends it.
+        ``is_polite`` is True if the peer sent a Disconnect first. If not, an iroh-gossip peer may be unable
+        to send any more, because an oversize message terminates its send loop.
         """
 
     def link_progressed(self, link: GossipLink) -> None:
@@ -72,7 +76,10 @@ class LinkOwner(Protocol):
 
 @dataclass
 class Haste:
-    """Frames that a peer sent since ``since`` while above its rate, without forwarded payloads."""
+    """Counts the frames that a peer sent while over its rate limit, to detect flooding.
+
+    Counting began at the time ``since``. Payloads that the peer only forwarded are not counted.
+    """
 
     since: float = -inf
     frames: int = 0
@@ -92,7 +99,10 @@ class _FrameBatch:
 
 
 class _Portion(NamedTuple):
-    """Some frames of a stream; the last portion of a read also has the read's size and the stream's end."""
+    """A batch of frames from one read of a stream.
+
+    Only the last batch of a read sets ``size`` (the bytes read) and ``end`` (whether the stream ended).
+    """
 
     stream_id: int
     topic_id: TopicId | None
@@ -102,7 +112,7 @@ class _Portion(NamedTuple):
 
 
 class GossipLink:
-    """User of a gossip connection. Runs on the event loop and never blocks."""
+    """Sends and receives gossip frames on one QUIC connection. Runs on the event loop and never blocks."""
 
     def __init__(
         self,
@@ -114,38 +124,44 @@ class GossipLink:
     ) -> None:
         self.connection = connection
         self.peer: EndpointId = connection.peer
-        self.is_finishing = False  # our streams have ended; once that is acknowledged the connection closes
+        # True once we have ended our streams; the connection is closed when the peer acknowledges that.
+        self.is_finishing = False
         self.slow_since: float | None = None
         self.heard_at = anyio.current_time()  # when data last arrived
-        self.is_too_fast = False  # the last portion exceeded the peer's rate: later ones wait in ``_early``
+        # True while the peer exceeds its rate limit; its frames are then buffered in ``_early``.
+        self.is_too_fast = False
         self._early: deque[_Portion] = deque()
         self.early_frames = 0
-        self._has_left = False  # the peer closed the connection while frames were buffered
+        # True if the peer closed the connection while received frames were still buffered.
+        self._has_left = False
         self.haste = Haste()
         self.dropped = 0
-        self.has_said_hello = False  # we sent our capabilities on this connection
-        self.has_heard_hello = False  # the peer sent its capabilities: it is a sidecar
-        self.takes_copies = False  # the peer accepts small payloads instead of announcements
+        self.has_said_hello = False  # True once we have sent our capabilities on this connection.
+        self.has_heard_hello = False  # True once the peer has sent its capabilities, which only sidecars do.
+        self.takes_copies = False  # True if the peer accepts small payloads in place of IHaves.
         self._owner = owner
         self._max_message_bytes = max_message_bytes
         self.intake = intake
         self.held = HeldPayloads(bandwidth.counters)
         self._bandwidth = bandwidth
         self._window = SendWindow()
-        self._watched: tuple[int, int] | None = None  # stream and offset of the write that is measured
+        # (Stream id, end offset) of the write whose time to acknowledgement ``_window`` is measuring.
+        self._watched: tuple[int, int] | None = None
         self._readers: dict[int, FrameReader] = {}
-        self._goodbyes: set[int] = (
-            set()
-        )  # streams on which the peer sent Disconnect; never iterated, so the order does not matter
+        # Ids of the streams on which the peer sent a Disconnect.
+        self._goodbyes: set[int] = set()
         self._outgoing: dict[TopicId, _Outgoing] = {}
         self._batches: dict[TopicId, _FrameBatch] = {}
-        self._unacked: list[
-            tuple[int, int, Receipt]
-        ] = []  # (stream, offset that must be acknowledged, receipt)
-        self._max_backlog_bytes = MAX_BACKLOG_BYTES  # plus the largest message size of any topic
-        self._backlog_bytes = 0  # set by ``_look`` when the first frame after a flush is queued
-        self._room_bytes = MAX_BACKLOG_BYTES  # what may still be queued
-        self._window_bytes: float = inf  # what may still be written at once
+        # Each entry is (stream id, offset, receipt): the receipt is notified once the stream is acknowledged
+        # up to the offset.
+        self._unacked: list[tuple[int, int, Receipt]] = []
+        # ``_write`` raises this limit by the largest message size of the topics on this link.
+        self._max_backlog_bytes = MAX_BACKLOG_BYTES
+        # The connection's unacknowledged bytes, sampled when the first frame after a flush is queued.
+        self._backlog_bytes = 0
+        self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
+        # Bytes that may still be written before payloads have to wait in ``held``.
+        self._window_bytes: float = inf
         self._reading: int | None = None
 
     # --- out -------------------------------------------------------------------------------------------
@@ -162,8 +178,11 @@ class GossipLink:
     ) -> None:
         """Queue one frame for the next ``flush``.
 
-        While the peer or our upload cap accepts no more, payloads wait, our own before forwarded ones, and
-        all other frames overtake them. While the peer does not read, payloads are dropped.
+        While the send window or the upload cap is exhausted, payloads wait and control frames overtake them.
+        Our own payloads have priority over forwarded ones. Payloads are dropped when the backlog is full.
+
+        ``passed_on`` is (message id, hop count) of a forwarded payload. ``is_last`` ends the stream after
+        this frame. ``receipts`` are notified when the peer acknowledges the frame.
         """
         if not self._batches:
             self._look()
@@ -183,7 +202,7 @@ class GossipLink:
         self._put(topic_id, frame, receipts, is_last=is_last)
 
     def release(self, now: float, most: float = inf) -> int:
-        """Write up to ``most`` waiting payloads, as far as there is room; return their number."""
+        """Write up to ``most`` waiting payloads, as send window and upload cap allow; return how many."""
         released = 0
         if not self._batches:
             self._look()
@@ -222,7 +241,7 @@ class GossipLink:
                 window.wrote(size, self._backlog_bytes, now)
         if not batches and not self.held.size:
             return
-        if self._room_bytes >= 0:  # all frames had room
+        if self._room_bytes >= 0:  # The backlog stayed within its limit, so the peer is keeping up.
             self.slow_since = None
         else:
             self._judge_speed(now)
@@ -238,7 +257,7 @@ class GossipLink:
         self.is_finishing = True
 
     def finish_topic(self, topic_id: TopicId) -> None:
-        """End our stream of one topic; a later message of it opens a new one."""
+        """End our stream for a topic; the topic's next message opens a new stream."""
         if self.held.size:
             self._put_held(topic_id)
             self.flush(anyio.current_time())
@@ -248,7 +267,7 @@ class GossipLink:
 
     @property
     def is_behind(self) -> bool:
-        """Return whether the host should send less: the queue is full, or its messages wait too long."""
+        """Return whether publishing should slow down: the backlog is full or our payloads wait too long."""
         if self.slow_since is not None or (self._batches and self._room_bytes < 0):
             return True
         if not self.held.size:
@@ -275,7 +294,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Write the host's waiting messages of a topic that we leave, before the Disconnect."""
+        """Move our own waiting payloads of a topic into the next write, before its stream ends."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
@@ -288,7 +307,7 @@ class GossipLink:
                 outgoing = _Outgoing(self.connection.open_uni())
                 data = stream_header(topic_id) + data
             self.connection.send(outgoing.stream_id, data, end=batch.is_last)
-        except LimitReached:  # too many streams, or too much that the peer has not read
+        except LimitReached:  # The connection has reached its limit on streams or on buffered data.
             self.dropped += len(batch.frames)
             return None
         outgoing.written += len(data)
@@ -330,7 +349,8 @@ class GossipLink:
             bodies = bodies[most:]
         self._take(_Portion(stream_id, reader.topic_id, bodies, len(data), end), now)
         if reader.failure:
-            # STOP_SENDING for the stream would end the whole send half of a Rust peer: close the connection.
+            # Close the whole connection: after STOP_SENDING on one stream, an iroh-gossip peer would stop
+            # sending on all streams.
             connection.close(BAD_FRAME_CODE, f"bad frame: {reader.failure.reason}")
 
     def _take(self, portion: _Portion, now: float) -> None:
@@ -348,11 +368,12 @@ class GossipLink:
         self._hand_over(portion, now)
 
     def _hand_over(self, portion: _Portion, now: float) -> None:
-        """Pass frames to the owner; their flow control credit returns at once unless there are too many."""
+        """Pass frames to the owner and return their flow control credit as the rate limits allow."""
         stream_id, topic_id, bodies, size, end = portion
         cap_s = self._bandwidth.down_wait_s(now)
         wait_s = self.intake.take(now, stream_id, len(bodies), size, cap_s)
-        self.is_too_fast = wait_s > cap_s  # waiting for our own cap is not the peer's fault
+        # The peer counts as too fast only if its own rate limit, not our download cap, causes the wait.
+        self.is_too_fast = wait_s > cap_s
         if wait_s:
             self._owner.hold_credit(self, wait_s)
         else:
@@ -366,7 +387,8 @@ class GossipLink:
 
     def return_credit(self, now: float) -> None:
         """Process buffered frames and return flow control credit, as far as the peer's rate allows."""
-        if self._has_left:  # one portion per loop pass, so that other peers do not wait for all of them
+        if self._has_left:
+            # The peer has closed. Drain one batch per event loop iteration, so as not to starve other peers.
             self._take_early(now)
             self._owner.cancel_credit(self)
             if self._early:
@@ -405,10 +427,11 @@ class GossipLink:
                 return
 
     def progressed(self, connection: Connection) -> None:
-        """Settle receipts whose bytes are acknowledged, and send payloads that waited for room."""
+        """Handle new acknowledgements: update the send window and receipts, then send waiting payloads."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # QUIC may have forgotten a stream that ended long ago; an empty backlog shows that all arrived.
+            # QUIC may no longer track a stream that ended long ago. So while the window is closed, an empty
+            # backlog also counts as an acknowledgement.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)
@@ -428,7 +451,11 @@ class GossipLink:
         self._owner.link_progressed(self)
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Notify the owner, then process the buffered frames, which the peer has seen acknowledged."""
+        """Tell the owner that the connection has closed.
+
+        If the peer closed it, buffered frames are still processed, because QUIC has already acknowledged
+        them.
+        """
         self._owner.link_closed(self, reason)
         if self._early and reason.by_peer:
             self._has_left = True

@@ -1,4 +1,4 @@
-"""Queue of payloads that a peer cannot take yet: our own before forwarded ones, topics round-robin."""
+"""Queue of payloads that cannot be sent to a peer yet. Our own payloads go first, and topics take turns."""
 
 from __future__ import annotations
 
@@ -10,13 +10,18 @@ from itertools import chain
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
-MAX_PASSING_WAIT_S = 2.0  # by then the peer has a forwarded payload from others, or can request it
-LATE_S = 3.0  # when our own payloads wait this long the host should send less; a busy machine may need 1 s
+# A forwarded payload is dropped after waiting this long; the peer can get it elsewhere or request it.
+MAX_PASSING_WAIT_S = 2.0
+# If our own payloads wait this long, publishing should slow down. A busy CPU alone can cause waits of 1 s.
+LATE_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class HeldPayload:
-    """One frame that waits. ``passed_on``: id and hop count of a message that another node published."""
+    """A payload frame that waits to be sent.
+
+    ``passed_on`` is (message id, hop count) if we are forwarding the message, None if we published it.
+    """
 
     topic_id: TopicId
     frame: bytes
@@ -43,7 +48,8 @@ class HeldPayloads:
 
     def __init__(self, counters: HeldCounters) -> None:
         self.size = 0
-        self.dropped: list[HeldPayload] = []  # the owner announces them and clears the list
+        # Dropped payloads collect here until the link takes them, so that IHaves can be sent instead.
+        self.dropped: list[HeldPayload] = []
         self._counters = counters
         self._own: _Queues = {}
         self._passing: _Queues = {}
@@ -69,7 +75,7 @@ class HeldPayloads:
         return None
 
     def take_topic(self, topic_id: TopicId) -> list[HeldPayload]:
-        """Remove a topic that we leave; return our own payloads, as forwarded ones are no longer expected."""
+        """Remove all waiting payloads of a topic; return those that we published and discard the rest."""
         own, passing = (queues.pop(topic_id, ()) for queues in (self._own, self._passing))
         self._counters.shed += len(passing)
         self.size -= sum(len(one.frame) for one in chain(own, passing))
@@ -99,6 +105,6 @@ class HeldPayloads:
         queue = queues.pop(topic_id)
         payload = queue.popleft()
         if queue:
-            queues[topic_id] = queue  # moved to the end: topics take turns
+            queues[topic_id] = queue  # Reinsert the topic at the end of the dict, so that topics take turns.
         self.size -= len(payload.frame)
         return payload

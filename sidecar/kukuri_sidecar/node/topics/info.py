@@ -45,7 +45,11 @@ def describe(
     instants: Instants,
     now: float,
 ) -> TopicStatus:
-    """Return the topic's row. ``paths``: of its neighbours; ``bootstrap``: peers that the host named."""
+    """Return the topic's entry for ``topic.list``.
+
+    ``paths`` holds the kinds of network path to its neighbours. ``bootstrap`` lists the bootstrap peers that
+    the application gave.
+    """
     supervisor = topic.join
     return TopicStatus(
         topic_id=topic.topic_id,

@@ -14,10 +14,12 @@ from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_QUEUED_MESSAGES = 64  # per isolated topic
-MAX_OPEN_RECEIPTS = 1024  # messages that await confirmation, in all topics
-RECEIPT_TIMEOUT_S = 30.0  # for so long the payload cache can repair a loss
-CONFIRM_NEIGHBORS = 2  # acknowledgements needed for ``acked``, or one if it was sent to one neighbour only
+MAX_QUEUED_MESSAGES = 64  # This many messages may wait in each topic that has no neighbour.
+MAX_OPEN_RECEIPTS = 1024  # Limit on published messages that await acknowledgement, over all topics.
+# We wait for acknowledgements as long as a payload stays cached, because neighbours can fetch it until then.
+RECEIPT_TIMEOUT_S = 30.0
+# A message is ``acked`` once this many neighbours acknowledge it, or all recipients if there are fewer.
+CONFIRM_NEIGHBORS = 2
 
 
 @dataclass(eq=False, slots=True)
@@ -30,7 +32,7 @@ class Receipt:
     _peers: dict[EndpointId, None] = field(default_factory=dict)
 
     def note_sent(self, peer: EndpointId) -> bool:
-        """Record that the message is sent to ``peer``; return False if it was before, as it counts once."""
+        """Count ``peer`` as a recipient of the message; return False if it was already counted."""
         if peer in self._peers:
             return False
         self._peers[peer] = None
@@ -114,7 +116,7 @@ class Queue:
 
 
 class Receipts:
-    """Messages that await confirmation: ``acked`` by enough neighbours, else ``expired``.
+    """Reports each tracked message as ``acked`` once enough neighbours acknowledge it, or as ``expired``.
 
     A message that is published twice has two receipts and causes two events.
     """
@@ -129,7 +131,7 @@ class Receipts:
         return len(self._open)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {"open_receipts": (len(self._open), MAX_OPEN_RECEIPTS)}
 
     def require_room(self) -> None:
@@ -143,10 +145,10 @@ class Receipts:
             )
 
     def open(self, topic_id: TopicId, message_id: MessageId, *, promised: bool = False) -> Receipt:
-        """Create a receipt for a message. Raises LimitReached as ``require_room`` does.
+        """Start tracking a message's acknowledgements. Raises LimitReached at ``MAX_OPEN_RECEIPTS``.
 
-        ``promised`` skips the limit, for a message from a queue: it was accepted earlier, and the queue has
-        its own limit.
+        ``promised=True`` skips this limit. It is for queued messages, which were already accepted under the
+        queue's own limit.
         """
         if not promised:
             self.require_room()

@@ -19,12 +19,17 @@ from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
-BEHIND_RETRY_MS = 100  # a few round trips
+# Retry delay suggested to the application when all neighbours are congested; it spans a few round trips.
+BEHIND_RETRY_MS = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """Result: ``accepted`` by ``neighbors`` > 0 neighbours, or ``queued`` until there is one."""
+    """The result of a publish.
+
+    ``accepted`` means that ``neighbors`` neighbours (at least one) could take the message. ``queued`` means
+    that the message waits for the topic's first neighbour.
+    """
 
     message_id: MessageId
     state: Literal["accepted", "queued"]
@@ -49,10 +54,11 @@ class Publisher:
         self._envelopes = envelopes
         self._instants = instants
         self._rate = _publish_rate(config)
-        self._sign_rate = TokenBucket(AUTHOR_PER_S, OWN_BURST)  # over all signed topics, as receivers count
+        # All signed topics share one bucket, because receivers limit each author across topics.
+        self._sign_rate = TokenBucket(AUTHOR_PER_S, OWN_BURST)
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration; the burst allowance is full again."""
+        """Apply a changed publish rate, starting with a full token bucket."""
         self._rate = _publish_rate(config)
 
     def publish(
@@ -91,7 +97,7 @@ class Publisher:
         name = message_id(content)
         if topic.join.neighbors:
             if topic.queue:
-                self.send_queue(topic, now)  # older messages first
+                self.send_queue(topic, now)  # Send the queued messages first, to keep the publishing order.
             if confirm:
                 self._receipts.open(topic.topic_id, name)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)

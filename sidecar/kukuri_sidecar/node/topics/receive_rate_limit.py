@@ -6,9 +6,9 @@ import math
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-SLACK = 1.25  # tolerance: a peer that publishes at the default limit is never slowed down
-PORTION = 0.1  # share of a second's messages that is processed at once
-PORTION_S = 1.0  # credit that is held back for longer returns in portions, at this interval
+SLACK = 1.25  # Headroom on the message rate, so that a peer publishing at the default limit is never slowed.
+PORTION = 0.1  # Frames are processed in batches of this fraction of the per-second message limit.
+PORTION_S = 1.0  # During a long wait, withheld flow control credit is returned in steps at this interval.
 
 
 class ReceiveRateLimit:
@@ -16,7 +16,8 @@ class ReceiveRateLimit:
 
     def __init__(self, messages_per_s: float, bytes_per_s: float) -> None:
         self.limit(messages_per_s, bytes_per_s)
-        self._held: dict[int, int] = {}  # stream -> bytes whose credit is held back
+        # Maps each stream id to the bytes of flow control credit that we are withholding.
+        self._held: dict[int, int] = {}
 
     def limit(self, messages_per_s: float, bytes_per_s: float) -> None:
         """Apply changed rates."""
@@ -25,9 +26,9 @@ class ReceiveRateLimit:
         self._bytes = TokenBucket(bytes_per_s, bytes_per_s)
 
     def take(self, now: float, stream_id: int, messages: int, size: int, least_s: float = 0.0) -> float:
-        """Count received data; return for how many seconds to hold its credit back, usually 0.
+        """Count received data; return the seconds to withhold its flow control credit, usually 0.
 
-        ``least_s`` is the wait that the download cap for all peers requires.
+        ``least_s`` is the minimum wait, imposed by the node's download cap.
         """
         wait_s = max(self._messages.charge(now, messages), self._bytes.charge(now, size), least_s)
         if wait_s:
@@ -39,10 +40,11 @@ class ReceiveRateLimit:
         return max(self._messages.charge(now, 0), self._bytes.charge(now, 0))
 
     def release(self, now: float, least_s: float = 0.0) -> tuple[dict[int, int], float]:
-        """Return the credit per stream to give back now, and the seconds until the next call (0: none left).
+        """Return (flow control credit to grant now per stream, seconds until the next call).
 
-        After a long wait the credit returns in portions: a peer that goes on sending is slowed to a steady
-        rate, and one that has stopped gets all of it back.
+        The seconds are 0 when no credit remains withheld. During a long wait the credit is granted in steps,
+        so a peer that keeps sending is slowed to a steady rate, and a peer that stops gets all its credit
+        back.
         """
         left_s = max(self.debt_s(now), least_s)
         share = 1 / (1 + left_s / PORTION_S)

@@ -1,4 +1,4 @@
-"""A topic as the profile stores it."""
+"""The format in which a topic is saved to disk between runs."""
 
 from __future__ import annotations
 
@@ -18,23 +18,25 @@ MAX_MEMBERS_PER_TOPIC = 64
 
 
 class RememberedPlan(Struct, frozen=True):
-    """How a topic finds its members. The secret must stay private: with it, others could find them too."""
+    """Saved settings for finding a topic's members. Anyone with the secret can find them: keep it private."""
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    third_scheme: Scheme | None = None  # older versions drop every topic when one has three ``schemes``
+    # A third scheme is stored separately, because older versions discard all saved topics if a ``schemes``
+    # list has three entries.
+    third_scheme: Scheme | None = None
 
     def __repr__(self) -> str:
         return f"RememberedPlan({self.schemes})"
 
     @classmethod
     def of(cls, plan: Plan) -> RememberedPlan:
-        """Convert ``plan`` for writing."""
+        """Convert ``plan`` to the format that is saved to disk."""
         return cls(list(plan.schemes[:2]), plan.secret, *plan.schemes[2:])
 
     @property
     def plan(self) -> Plan:
-        """The stored plan."""
+        """The saved schemes and secret as a ``Plan``."""
         third = () if self.third_scheme is None else (self.third_scheme,)
         return Plan((*self.schemes, *third), self.secret_b64)
 
@@ -47,8 +49,9 @@ class RememberedTopic(Entry, frozen=True):
     mode: Mode
     max_message_bytes: Annotated[int, Meta(ge=512, le=1_048_576)]
     members: Entries[HexId] = msgspec.field(default_factory=list)
-    rendezvous: RememberedPlan | None = None  # None: the configured schemes
-    is_paused: bool = False  # joined only when the application asks for it
+    # How to find the topic's members; None means that the node's configuration decides.
+    rendezvous: RememberedPlan | None = None
+    is_paused: bool = False  # A paused topic is not rejoined until the application asks for it.
 
     @property
     def id(self) -> TopicId:
@@ -57,5 +60,5 @@ class RememberedTopic(Entry, frozen=True):
 
     @property
     def member_ids(self) -> tuple[EndpointId, ...]:
-        """The members."""
+        """The endpoint ids of the saved members, at most ``MAX_MEMBERS_PER_TOPIC``."""
         return tuple(EndpointId.from_hex(member) for member in self.members[:MAX_MEMBERS_PER_TOPIC])

@@ -8,11 +8,11 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 
-LEAST_TURN_S = 0.01  # sends several packets at once instead of waking up for each
+LEAST_TURN_S = 0.01  # Minimum timer delay, so that each wake-up sends several packets instead of one.
 
 
 class SendTurns:
-    """Links that wait for the upload cap, in order; each sends one payload per turn."""
+    """Round-robin queue of the links that the upload cap blocks; each link sends one payload per turn."""
 
     def __init__(self, bandwidth: Bandwidth, timer_queue: TimerQueue) -> None:
         self._bandwidth = bandwidth
@@ -37,7 +37,8 @@ class SendTurns:
         while links and not self._bandwidth.up_wait_s(now):
             link = next(iter(links))
             del links[link]
-            if link.release(now, most=1) and link.held.size:  # else the peer accepts no more for now
+            # Requeue the link only if it could send a payload and has more waiting.
+            if link.release(now, most=1) and link.held.size:
                 links[link] = None
         for link in links:
             self.wait(link)

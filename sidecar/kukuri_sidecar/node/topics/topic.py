@@ -21,8 +21,8 @@ class TopicTotals:
 
     joins: int = 0
     delivered: int = 0  # messages reported to the host
-    limited: int = 0  # messages of the host refused by a rate limit
-    last_received_ms: int | None = None  # Unix time
+    limited: int = 0  # Publish calls that were refused with ``RateLimited``.
+    last_received_ms: int | None = None  # Unix time at which the last message was received.
 
 
 @dataclass
@@ -35,18 +35,21 @@ class JoinedTopic:
     max_message_bytes: int
     join: JoinSupervisor
     queue: Queue
-    remember: bool = False  # joined again after a restart
-    plan: Plan | None = None  # chosen by the host; None: the configured schemes
+    remember: bool = False  # If True, the topic is joined again after a restart.
+    # How the application wants members to be found; None means that the node's configuration decides.
+    plan: Plan | None = None
     bootstrap: dict[EndpointId, None] = field(default_factory=dict)
-    shown: tuple[TopicState, int] | None = None  # state and neighbours in the last event
+    # The (state, neighbour count) last reported to the application, kept to avoid duplicate events.
+    shown: tuple[TopicState, int] | None = None
     last_error: str | None = None
     last_received_ms: int | None = None
     messages_in: int = 0
     messages_out: int = 0
     invalid: int = 0
-    latest: deque[bytes] | None = None  # hashes of the last deliveries, for the scheme ``tracker``
+    # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
+    latest: deque[bytes] | None = None
 
     @cached_property
     def max_payload_bytes(self) -> int:
-        """The largest payload that the host may publish; mode and frame size are fixed."""
+        """The largest payload we may publish; cached, as a topic's mode and size limit never change."""
         return max_content_bytes(self.max_message_bytes) - overhead_bytes(self.mode)

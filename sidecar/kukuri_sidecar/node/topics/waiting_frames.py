@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_WAITING_FRAMES = 64  # per peer that is being dialled; iroh-gossip: 64 per connection
-MAX_WAITING_BYTES = 512 * 1024  # per peer that is being dialled
+# Limit on frames queued for one peer while it is being dialled; iroh-gossip also queues 64 per connection.
+MAX_WAITING_FRAMES = 64
+MAX_WAITING_BYTES = 512 * 1024  # Limit on bytes queued for one peer while it is being dialled.
 
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """One encoded message, shared by all its receivers; ``GossipLink.queue`` explains the other fields."""
+    """An encoded message, shared by all its recipients. ``GossipLink.queue`` explains the fields."""
 
     topic_id: TopicId
     data: bytes
@@ -25,7 +26,7 @@ class Frame:
 
 
 class WaitingFrames:
-    """Frames of the peers without a connection; a full queue refuses further ones."""
+    """A bounded queue of outgoing frames for each peer that is not connected yet."""
 
     def __init__(self) -> None:
         self._frames: dict[EndpointId, list[Frame]] = {}
@@ -43,7 +44,7 @@ class WaitingFrames:
         return self._frames.pop(peer, ())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds, of the fullest peer: name -> (used, limit)."""
+        """Return (current usage, limit) for each limit's name, taking the peer with the fullest queue."""
         waiting = self._frames.values()
         return {
             "waiting_frames": (max(map(len, waiting), default=0), MAX_WAITING_FRAMES),

@@ -11,7 +11,10 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class Announcements:
-    """Announcement queue of one topic. ``due`` is when ``send`` must run: ``wait_s`` after the first id."""
+    """Queue of one topic's outgoing IHave announcements.
+
+    Call ``send`` at the time ``due``, which is ``wait_s`` after the first id was queued.
+    """
 
     __slots__ = ("_ids_per_frame", "_queue", "_topic_id", "_wait_s", "due")
 
@@ -29,16 +32,17 @@ class Announcements:
             self.due = now + self._wait_s
 
     def send(self, neighbors: Container[EndpointId], out: list[GossipEffect]) -> None:
-        """Send the queued ids to peers that are still neighbors.
+        """Send the queued ids as IHave messages to the recipients that are still neighbors.
 
-        Peers that get the same ids share one effect.
+        Peers that get the same ids are combined in one ``Send``.
         """
         queue, self._queue = self._queue, []
         self.due = inf
         batches: dict[tuple[EndpointId, ...], list[tuple[MessageId, int]]] = {}
         for to, message_id, hops in queue:
             batches.setdefault(to, []).append((message_id, hops))
-        parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}  # neighbor -> the batches for it
+        # Maps each neighbor to the keys of all batches that are addressed to it.
+        parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}
         for to in batches:
             for peer in to:
                 if peer in neighbors:

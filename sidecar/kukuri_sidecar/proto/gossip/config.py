@@ -11,129 +11,170 @@ from dataclasses import dataclass, field
 
 from kukuri_sidecar.errors import LocalProtocolError
 
-MIN_MAX_MESSAGE_BYTES = 512  # iroh-gossip src/proto.rs:72
-MIN_PROBE_AGE_S = 3.0  # by then a message should have reached every member
+MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-gossip accepts (src/proto.rs:72).
+# A message of this age should have reached every member, so it can be used to detect partitions.
+MIN_PROBE_AGE_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipConfig:
     """HyParView parameters. Compare iroh-gossip src/proto/hyparview.rs:197-222."""
 
-    active_view: int = 5  # as in the HyParView paper, p. 9
-    passive_view: int = 30  # as in the HyParView paper, p. 9
-    active_walk_hops: int = 6  # "active random walk length" in the HyParView paper, p. 9
-    passive_walk_hops: int = 3  # "passive random walk length" in the HyParView paper, p. 9
-    shuffle_walk_hops: int = 6  # as in the HyParView paper, p. 9
-    shuffle_active: int = 3  # as in the HyParView paper, p. 9
-    shuffle_passive: int = 4  # as in the HyParView paper, p. 9
-    shuffle_interval_s: float = 60.0  # iroh-gossip's default
-    request_timeout_s: float = 0.5  # iroh-gossip's default
+    active_view: int = 5  # Maximum number of neighbors (HyParView paper, p. 9).
+    passive_view: int = 30  # Maximum number of backup peers (HyParView paper, p. 9).
+    # Initial TTL of a ForwardJoin ("active random walk length", HyParView paper, p. 9).
+    active_walk_hops: int = 6
+    # TTL at which a ForwardJoin adds its peer to the passive view (HyParView paper, p. 9).
+    passive_walk_hops: int = 3
+    shuffle_walk_hops: int = 6  # Initial TTL of a Shuffle (HyParView paper, p. 9).
+    shuffle_active: int = 3  # Neighbors listed in each Shuffle (HyParView paper, p. 9).
+    shuffle_passive: int = 4  # Passive peers listed in each Shuffle (HyParView paper, p. 9).
+    shuffle_interval_s: float = 60.0  # Time between two Shuffles, as in iroh-gossip.
+    request_timeout_s: float = 0.5  # How long a Neighbor request waits for its answer, as in iroh-gossip.
 
     # Policies that iroh-gossip does not have
-    parallel_requests: bool = True  # send requests for all free slots at once; upstream sends one per event
-    first_refill_s: float = 0.1  # first delay before we ask peers again to fill free neighbor slots
-    refill_interval_s: float = 10.0  # that delay grows up to this; iroh-gossip waits for the next shuffle
+    # Send Neighbor requests for all free neighbor slots at once; iroh-gossip sends one request per event.
+    parallel_requests: bool = True
+    first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
+    # Maximum delay between attempts to fill free neighbor slots; iroh-gossip waits for the next shuffle.
+    refill_interval_s: float = 10.0
     first_shuffle_s: float = 1.0  # while neighbor slots are free, shuffle after this delay, doubled each time
-    # A former member sends Neighbor, not Join, and is then offered what it missed.
+    # Rejoin with a Neighbor message instead of a Join, so that peers announce the messages that we missed.
     return_as_member: bool = True
-    # For simulations: imitate iroh-gossip, where an accepted peer stays pending and blocks a free slot.
+    # Simulations only: imitate iroh-gossip, which records its answer to a Neighbor request as a pending
+    # request and therefore leaves a neighbor slot unfilled.
     answers_stay_pending: bool = False
-    # How many refused peers we remember, to introduce them to each other: they all need a neighbor.
+    # How many peers we remember after refusing them as neighbors, so we can introduce them to each other.
     max_seekers: int = 8
     seeker_s: float = 30.0  # how long a refused peer is remembered
-    # Neighbors that no inbound request can evict, preferably of our own choice: against eclipse attacks.
+    # This many neighbors cannot be evicted by inbound requests, as a defense against eclipse attacks.
+    # Neighbors that we chose ourselves are protected first.
     protected: int = 2
-    # A repeated Neighbor gets no answer for this long, or two peers could answer each other for ever.
+    # After accepting a peer, we do not answer its Neighbor messages for this long. An answer is itself a
+    # Neighbor message, so two peers could otherwise answer each other forever.
     answer_interval_s: float = 1.0
     # How long the connection is kept for the answer to a Join; a peer outside the topic never answers.
     join_grace_s: float = 5.0
 
     # Limits on state that remote peers can grow
-    max_pending: int = 10  # twice the active view: a storm of ForwardJoins must not make us dial every peer
-    max_joining: int = 64  # bootstrap peers contacted at once; as many as the RPC API accepts
-    # Larger peer data is ignored; ours has at most 256 bytes, upstream has no limit.
+    # Limit on unanswered Neighbor requests (twice the active view), so that a flood of ForwardJoins cannot
+    # make us dial every peer.
+    max_pending: int = 10
+    max_joining: int = 64  # Limit on bootstrap peers contacted at once; equal to the limit of the RPC API.
+    # A peer's encoded addresses are ignored above this size. We send at most 256 bytes; iroh-gossip has no
+    # limit.
     max_peer_data_bytes: int = 1_024
-    max_own_data_bytes: int = 256  # a Shuffle carries the data of 8 peers and must fit into a frame
-    max_nodes_per_message: int = 16  # peers read from a Shuffle or ShuffleReply; upstream sends 8
-    max_reserve: int = 128  # peers evicted from the passive view, as a fallback after a mass failure
+    # Size limit of our encoded addresses: a Shuffle with the addresses of 8 peers must fit into one frame.
+    max_own_data_bytes: int = 256
+    # At most this many peers are read from a Shuffle or ShuffleReply; iroh-gossip sends 8.
+    max_nodes_per_message: int = 16
+    # This many peers evicted from the passive view are kept as a fallback for mass failures.
+    max_reserve: int = 128
     # Limit per public /24 or /48, so that an attacker cannot fill the passive view from one network.
     max_passive_per_network: int = 2
-    max_passive_per_source: int = 8  # so that one peer cannot fill the view with its own suggestions
-    joins_per_peer_s: float = 0.1  # one Join per 10 s
-    joins_burst: int = 3  # lets a peer rejoin at once after a few crashes
-    # Neighbor(High) above this rate is treated as Low, which evicts no neighbor.
+    # Limit on passive peers learned from one sender, so that no single peer can fill the passive view.
+    max_passive_per_source: int = 8
+    joins_per_peer_s: float = 0.1  # Each peer may send one Join per 10 s on average.
+    joins_burst: int = 3  # The burst lets a peer that crashes a few times in a row rejoin without delay.
+    # High-priority Neighbor requests above this rate count as low priority, so they cannot evict a neighbor.
     high_requests_per_peer_s: float = 0.2
     high_requests_burst: int = 5
-    max_peer_buckets: int = 1_024  # peers whose rates are remembered; the least recently seen is forgotten
+    # Rate limits are tracked for this many peers; the least recently seen peer is evicted.
+    max_peer_buckets: int = 1_024
 
 
 @dataclass(frozen=True, slots=True)
 class BroadcastConfig:
     """PlumTree parameters. Upstream's values are in iroh-gossip src/proto/plumtree.rs:291-334."""
 
-    adaptive_graft: bool = True  # learn both timeouts from the delays of payloads; with False they stay fixed
+    # Adapt the two Graft timeouts below to the measured delay between an IHave and its payload.
+    adaptive_graft: bool = True
     # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
     graft_timeout_s: float = 0.3
-    # Initial wait between two Grafts, later half the learned timeout; iroh-gossip always waits 0.04 s.
+    # Initial wait before an unanswered Graft is retried with another peer. Once delays are measured, the wait
+    # is half the Graft timeout. iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
-    min_graft_timeout_s: float = 0.02  # long enough on a local network
-    max_graft_timeout_s: float = 0.4  # a lost payload must be repaired before a reader notices
-    min_graft_retry_s: float = 0.04  # iroh-gossip's fixed value
-    cut_s: float = 1.0  # how long the shorter Graft timeout below applies after an eager neighbor left
-    cut_graft_timeout_s: float = 0.04  # short, because the neighbor that would have sent the payload is gone
-    graft_spread: float = 4.0  # timeout = this times the median delay, which is about the 95th percentile
+    min_graft_timeout_s: float = 0.02  # On a local network, payloads arrive within this time.
+    # The timeout is capped so that a lost payload is fetched before the user notices the delay.
+    max_graft_timeout_s: float = 0.4
+    min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
+    cut_s: float = 1.0  # After an eager neighbor leaves, ``cut_graft_timeout_s`` applies for this long.
+    # Graft timeout just after an eager neighbor left. It is short because payloads may no longer be pushed to
+    # us.
+    cut_graft_timeout_s: float = 0.04
+    # The Graft timeout is this factor times the median payload delay, which approximates the 95th percentile.
+    graft_spread: float = 4.0
     graft_tick_s: float = 0.005  # timers are rounded up to a multiple of this, to share wake-ups
-    dispatch_s: float = 0.005  # iroh-gossip: how long announcements are collected before they are sent
-    late_dispatch_s: float = 1.0  # delay of announcements to neighbors that get the payload elsewhere
-    steer_s: float = 0.5  # one message per interval may change the tree; in iroh-gossip every message may
-    calm_steer_s: float = 5.0  # replaces ``steer_s`` while all neighbors get copies of each payload
+    dispatch_s: float = 0.005  # IHave announcements are batched for this long, as in iroh-gossip.
+    # IHaves are batched for this long if the recipient is expected to get the payload from another peer.
+    late_dispatch_s: float = 1.0
+    # Only one message per interval of this length may reshape the broadcast tree; in iroh-gossip every
+    # message may.
+    steer_s: float = 0.5
+    # Used instead of ``steer_s`` while all neighbors, even lazy ones, are sent full payloads.
+    calm_steer_s: float = 5.0
     # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
-    spare_holders: bool = True  # do not send a payload to a peer that announced it; upstream does
+    # Do not send a payload to a peer that announced it to us; iroh-gossip sends it anyway.
+    spare_holders: bool = True
     # Switch to a path that is this many hops shorter. iroh-gossip uses 7; 2 did best in simulations.
     optimize_hops: int = 2
-    # That shorter path must be seen for this many payloads in a row. Otherwise, with many publishers, each
-    # would change the tree in its favor, and payloads would be missed. Upstream: 1.
+    # Switch to a shorter path only after seeing it for this many payloads in a row (iroh-gossip: 1).
+    # Otherwise many publishers would keep reshaping the tree, and payloads would be missed.
     optimize_after: int = 3
-    # Byte budget for copies: 32 flooded messages a second, or about 250 that follow source trees.
+    # Byte rate for sending lazy neighbors full payloads instead of IHaves. It covers 32 flooded messages a
+    # second, or about 250 that follow per-publisher trees.
     copies_bytes_s: float = 32_768.0
-    max_copied_bytes: int = 1_024  # only payloads that fit into one packet are copied
+    # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
+    max_copied_bytes: int = 1_024
     # How many recent payloads are announced to a new neighbor, in case it missed them.
     max_offered: int = 1_000
-    cache_s: float = 30.0  # as in iroh-gossip
-    seen_s: float = 90.0  # as in iroh-gossip
-    evict_interval_s: float = 1.0  # as in iroh-gossip
+    cache_s: float = 30.0  # Payloads are cached for this long to answer Grafts, as in iroh-gossip.
+    seen_s: float = 90.0  # Message ids are kept for this long to detect duplicates, as in iroh-gossip.
+    evict_interval_s: float = 1.0  # Expired payloads and ids are removed this often, as in iroh-gossip.
 
     # Limits on state that remote peers can grow
-    ids_per_peer_s: float = 2_000.0  # announced ids; the burst is one second's worth
+    # Rate limit on the message ids that one peer announces; the burst is one second's worth.
+    ids_per_peer_s: float = 2_000.0
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
-    max_missing: int = 20_000  # over all topics
-    max_sources_per_id: int = 16  # three times the active view; more sources do not make a repair more likely
-    missing_s: float = 10.0  # an announced payload that has not arrived by then is given up
-    max_grafts_per_peer: int = 16  # unanswered Grafts at a time
+    max_missing: int = 20_000  # Limit on announced payloads that have not arrived, summed over all topics.
+    # Announcing peers remembered per missing payload (about three times the active view). More would not
+    # improve the chance of fetching the payload.
+    max_sources_per_id: int = 16
+    missing_s: float = 10.0  # We stop waiting for a payload this long after its first announcement.
+    max_grafts_per_peer: int = 16  # Limit on our unanswered Grafts to one peer.
     graft_answers_s: float = 200.0  # payloads sent to one peer per second in answer to Grafts
-    max_graft_answers: int = 3  # how often the same payload is sent to the same peer
-    max_answer_records: int = 2_000  # (peer, id) pairs counted for the line above; the oldest are forgotten
-    max_seen: int = 120_000  # over all topics; 90 s at 1,300 messages a second
-    max_cache_bytes: int = 8 * 1024 * 1024  # over all topics; 12 s at 1,000 messages of 256 B a second
-    max_strangers: int = 256  # peers whose rates are remembered; the least recently seen is forgotten
+    max_graft_answers: int = 3  # A peer may fetch the same payload by Graft this many times.
+    # Limit on the (peer, message id) counters that enforce ``max_graft_answers``; the oldest are evicted.
+    max_answer_records: int = 2_000
+    # Limit on remembered message ids of all topics: enough for 90 s at 1,300 messages a second.
+    max_seen: int = 120_000
+    # Size of the payload cache of all topics: enough for 12 s at 1,000 messages of 256 bytes a second.
+    max_cache_bytes: int = 8 * 1024 * 1024
+    # Rate limits are tracked for this many peers; the least recently seen peer is evicted.
+    max_strangers: int = 256
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeConfig:
-    """Partition probe, see ``probe``; all values are ours and come from simulations."""
+    """Parameters of partition detection (see ``probe``), chosen by simulation."""
 
     enabled: bool = True
     interval_s: float = 20.0
-    min_age_s: float = MIN_PROBE_AGE_S  # a younger message may not have reached every member yet
-    max_age_s: float = 80.0  # older ids will soon be forgotten by the peers that have seen them
-    # Interval of Joins to remembered peers in a topic that has no message to probe with.
+    # Probes use messages at least this old; younger messages may not have reached every member yet.
+    min_age_s: float = MIN_PROBE_AGE_S
+    # Probes use no message older than this, because peers will soon forget that they have seen it.
+    max_age_s: float = 80.0
+    # In a topic without recent messages, partitions cannot be detected, so we send a Join to a known member
+    # at this interval instead.
     quiet_interval_s: float = 60.0
-    quiet_neighbors: int = 3  # those Joins stop at this many neighbors
-    join_interval_s: float = 5.0  # minimum time between two Joins of the probe
-    max_remembered: int = 256  # peers per topic; the oldest are forgotten
-    max_discovered: int = 64  # peers per topic from PeersDiscovered; the oldest are forgotten
+    # A topic without recent messages sends periodic Joins only while it has fewer neighbors than this.
+    quiet_neighbors: int = 3
+    join_interval_s: float = 5.0  # Minimum time between two Joins that are sent to heal a partition.
+    # Current and former neighbors kept per topic as probe targets; the oldest are evicted.
+    max_remembered: int = 256
+    max_discovered: int = 64  # Peers from discovery kept per topic as probe targets; the oldest are evicted.
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +184,8 @@ class GossipCoreConfig:
     membership: MembershipConfig = field(default_factory=MembershipConfig)
     broadcast: BroadcastConfig = field(default_factory=BroadcastConfig)
     probe: ProbeConfig = field(default_factory=ProbeConfig)
-    max_message_bytes: int = 4_096  # iroh-gossip src/proto.rs:69; a message body must be shorter than this
+    # A message body must be shorter than this. The default is iroh-gossip's (src/proto.rs:69).
+    max_message_bytes: int = 4_096
     max_pinned: int = 64
     max_blocked: int = 1_024
 
@@ -180,4 +222,4 @@ UPSTREAM = GossipCoreConfig(
     ),
     probe=ProbeConfig(enabled=False),
 )
-"""Policy of iroh-gossip v0.101.0, as far as simulations need it. The limits on remote peers stay ours."""
+"""Settings that imitate iroh-gossip v0.101.0 in simulations; most of our resource limits still apply."""

@@ -1,8 +1,7 @@
-"""Copies: small payloads for lazy neighbors, sent at once in the packet that an announcement would need.
+"""Sends lazy neighbors a small payload itself (a "copy") instead of an IHave, as both cost one packet.
 
-So a message takes the shortest path to every peer, not the path of the tree. Only peers that announced the
-capability get copies. They know that such a link is lazy already, while iroh-gossip would answer each
-duplicate with a Prune.
+A message then takes the shortest path to every peer instead of following the broadcast tree. Only peers that
+advertised this capability get copies, because iroh-gossip would answer each duplicate with a Prune.
 """
 
 from __future__ import annotations
@@ -15,17 +14,20 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
-FRAME_BYTES = 40  # per payload, beside its content: length, kind, id and round
-LEAST_BYTES = 1_024  # minimum size to charge for a message, as packets cost more than their bytes
-TREE_SHARE = 1 / 16  # a payload on a source tree goes to few neighbors, so only this share is charged
-MAX_DEBT_S = 1.0  # limits how long copies stay off after a burst
+FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
+LEAST_BYTES = 1_024  # Each message is charged at least this size, to account for per-packet costs.
+# A payload that follows its publisher's tree goes to few neighbors, so only this share of its size is
+# charged.
+TREE_SHARE = 1 / 16
+# The token bucket is not charged beyond this many seconds of debt, so that it recovers soon after a burst.
+MAX_DEBT_S = 1.0
 
 
 class Copies:
-    """Decides which neighbors get copies, within one byte rate for all topics.
+    """Decides which lazy neighbors get a full payload (a "copy") instead of an IHave.
 
-    Above that rate there are no copies at all: frequent messages come by the tree, at a third of the bytes,
-    and a few copies among many messages would make the tree change back and forth.
+    All topics share one byte rate. Above that rate no copies are sent at all: the broadcast tree needs only a
+    third of the bytes, and occasional copies would make the tree oscillate.
     """
 
     __slots__ = ("_budget", "_is_calm", "_max_content_bytes", "is_taker")
@@ -37,14 +39,14 @@ class Copies:
         self._is_calm = True
 
     def is_copy(self, sender: EndpointId, content: bytes) -> bool:
-        """Return whether a payload from a lazy neighbor is a copy.
+        """Return whether a lazy neighbor sent this payload on purpose, in place of an IHave.
 
-        If not, the neighbor counts the link as eager.
+        False means that the neighbor treats the link as eager.
         """
         return self.covers(content) and self.is_taker(sender)
 
     def covers(self, content: bytes) -> bool:
-        """Return whether payloads like this one are copied at present."""
+        """Return whether the size and rate limits currently allow pushing ``content`` to lazy neighbors."""
         return len(content) <= self._max_content_bytes and self._is_calm
 
     def choose(

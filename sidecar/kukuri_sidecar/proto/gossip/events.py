@@ -18,7 +18,7 @@ class DownReason(StrEnum):
     """Why a peer stopped being our neighbor; values of ``reason`` in the API's ``topic.neighbor_down``."""
 
     EVICTED = "evicted"  # we needed the peer's slot, or the application blocked the peer
-    LEFT = "left"  # it left the topic
+    LEFT = "left"  # The peer left the topic.
     EVICTED_US = "evicted_us"  # the peer dropped us to make room for another neighbor
     CONNECTION_LOST = "connection_lost"
     LOCAL = "local"  # we left the topic
@@ -79,7 +79,10 @@ class PeerDisconnected:
 
 @dataclass(frozen=True, slots=True)
 class SetOwnData:
-    """Our encoded addresses, at most ``MembershipConfig.max_own_data_bytes``; sent with the next request."""
+    """Set the encoded addresses that our membership messages carry from now on.
+
+    ``data`` has at most ``MembershipConfig.max_own_data_bytes`` bytes.
+    """
 
     data: bytes
 
@@ -100,7 +103,7 @@ class SetBlocked:
 
 @dataclass(frozen=True, slots=True)
 class PeersDiscovered:
-    """Members of the topic that discovery found: candidates for the partition probe, not joined at once."""
+    """Discovery found these members of the topic. They are only stored, as targets for partition probes."""
 
     topic_id: TopicId
     peers: tuple[EndpointId, ...]
@@ -113,7 +116,7 @@ class NetworkChanged:
 
 @dataclass(frozen=True, slots=True)
 class SetActiveView:
-    """Change the maximum of neighbors per topic: surplus ones are evicted, free slots are filled."""
+    """Change the maximum number of neighbors per topic; neighbors are evicted or requested to match."""
 
     size: int
 
@@ -188,7 +191,10 @@ class NeighborDown:
 
 
 class Delivered(NamedTuple):
-    """A message for the application, delivered once. ``round``: its hop count, None for scope *neighbors*."""
+    """A message for the application, delivered once.
+
+    ``round`` is the hop count, or None if the message was published to direct neighbors only.
+    """
 
     topic_id: TopicId
     message_id: MessageId
@@ -199,7 +205,7 @@ class Delivered(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PeerDataLearned:
-    """A member sent new or changed ``data`` (encoded addresses) of ``peer``; unverified, never empty."""
+    """The driver may dial ``peer`` at the addresses encoded in ``data`` (unverified, never empty)."""
 
     peer: EndpointId
     data: bytes

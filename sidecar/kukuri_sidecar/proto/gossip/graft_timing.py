@@ -9,11 +9,14 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
 SAMPLES = 64  # the timeouts are computed from this many recent delays
-PRIOR = 32  # weight of the configured timeout, in samples
-REFRESH_EVERY = 8  # samples between two updates, because sorting 64 floats costs 3 µs
-# While less than this share of payloads is late, use the shortest timeout: needless Grafts are rare then.
+# The configured timeout counts as this many samples when it is averaged with the measured timeout.
+PRIOR = 32
+# Timeouts are recomputed only once per this many samples, because sorting the samples costs 3 µs.
+REFRESH_EVERY = 8
+# If less than this share of payloads arrives after its IHave, the minimum Graft timeout is used, as it then
+# causes few needless Grafts.
 RARE = 1 / 16
-# Payloads fetched by Graft are remembered, because a later duplicate shows that the timeout was too short.
+# This many payloads fetched by Graft are remembered: a later duplicate shows that the timeout was too short.
 MAX_REMEMBERED_REPAIRS = 256
 
 
@@ -31,8 +34,9 @@ class GraftTiming:
         self._config = config
         self._samples: list[float] = []
         self._count = 0
-        self._repairs: dict[MessageId, float] = {}  # came by Graft -> time of its first announcement
-        self._late = 1.0  # moving average: share of payloads that were announced before they came
+        # Maps the id of each payload fetched by Graft to the time of its first IHave.
+        self._repairs: dict[MessageId, float] = {}
+        self._late = 1.0  # Moving average of the share of payloads that arrived after their IHave.
         self._patience_s = config.graft_timeout_s
         self.retry_s = config.graft_retry_s
 

@@ -40,21 +40,25 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-# The refill delay grows slowly, because after many joins only one peer in five has a free slot.
+# The delay between attempts to fill free neighbor slots grows by this factor. It is small because many
+# attempts are needed: after many joins only one peer in five has a free slot.
 REFILL_BACKOFF = 1.5
 
 
 @dataclass(slots=True)
 class _Hold:
-    """A connection that is kept although the peer is in no view."""
+    """A connection that is kept open until ``deadline`` although the peer is not a neighbor."""
 
     deadline: float
-    # True: we wait for the peer's answer to our request. False: we only finish sending a last message.
+    # True if we chose this peer as a neighbor ourselves and are waiting for its answer.
     is_choice: bool
 
 
 class HyParView:
-    """Views of one topic. Methods append their effects to ``out``; ``due`` is the next deadline."""
+    """The active and passive view of one topic.
+
+    Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
+    """
 
     __slots__ = (
         "_answered",
@@ -102,15 +106,19 @@ class HyParView:
         self._rng = rng
         self._policy = policy
         self._counters = counters
-        self._max_body = max_message_bytes - 1  # upstream's sender refuses a body of exactly the maximum
+        # iroh-gossip refuses to send a body of exactly ``max_message_bytes``.
+        self._max_body = max_message_bytes - 1
         self.own_data = own_data
         self.active: dict[EndpointId, None] = {}
-        self.chosen: dict[EndpointId, None] = {}  # neighbors that we asked first, oldest first
-        self._peer_data: dict[EndpointId, bytes] = {}  # of peers that are in a view, pending or held
+        # The neighbors that we requested on our own initiative, oldest first.
+        self.chosen: dict[EndpointId, None] = {}
+        # Encoded addresses of the peers that are in a view or whose connection we still need.
+        self._peer_data: dict[EndpointId, bytes] = {}
         self.passive = PassiveView(config, rng, self._peer_data)
         self._seekers = Seekers(limit=config.max_seekers, keep_s=config.seeker_s)
         self._pending = Requests(config.request_timeout_s)
-        self._answered: dict[EndpointId, float] = {}  # peer -> when we last accepted it, the latest last
+        # Maps each peer to the time when we last accepted it as a neighbor, oldest first.
+        self._answered: dict[EndpointId, float] = {}
         self._holds: dict[EndpointId, _Hold] = {}
         self._joins = Buckets(
             per_s=config.joins_per_peer_s, burst=config.joins_burst, limit=config.max_peer_buckets
@@ -124,7 +132,7 @@ class HyParView:
         self._shuffle_delay_s = config.first_shuffle_s
         self._refill_at = inf
         self._refill_delay_s = config.first_refill_s
-        self._is_member = False  # we have had a neighbor before
+        self._is_member = False  # Becomes True with our first neighbor and stays True.
         self.due = self._shuffle_at
 
     # --- input from the application and the transport ----------------------------------------------------
@@ -139,8 +147,8 @@ class HyParView:
     def join(self, peers: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
         """Ask ``peers`` to let us into the topic. Neighbors, blocked peers and our own id are skipped.
 
-        A former member sends Neighbor instead of Join: a Join would mark it as a newcomer for every peer that
-        the ForwardJoins reach, and newcomers are not told about earlier messages.
+        When rejoining we send Neighbor instead of Join. After a Join, peers would treat us as new to the
+        topic and would not announce the messages that we missed.
         """
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
@@ -161,7 +169,8 @@ class HyParView:
             # The close follows a Disconnect, so the peer has not failed.
             del self.passive.leaving[peer]
         elif self._pending.pop(peer, None) is not None:
-            self.passive.remove(peer)  # "considered failed and removed from p's passive view" (p. 7)
+            # The peer did not answer our request, so it counts as failed (HyParView paper, p. 7).
+            self.passive.remove(peer)
             self._refill(now, out)
         self._forget_data(peer)
 
@@ -191,7 +200,7 @@ class HyParView:
             self._forget_data(peer)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         config = self._config
         rated = max(len(self._joins), len(self._high_requests), len(self._answered))
         return {
@@ -218,7 +227,7 @@ class HyParView:
         return request is not None and not request.is_choice
 
     def hold(self, peer: EndpointId, now: float, out: list[GossipEffect], *, is_choice: bool) -> None:
-        """Keep the connection to ``peer`` for ``join_grace_s`` although it is in no view."""
+        """Keep the connection to ``peer`` open for ``join_grace_s`` although it is not a neighbor."""
         self._holds.pop(peer, None)
         deadline = now + self._config.join_grace_s
         self._holds[peer] = _Hold(deadline, is_choice)
@@ -230,7 +239,7 @@ class HyParView:
                 out.append(DropPeer(oldest, self._topic_id))
 
     def data_of(self, peer: EndpointId) -> bytes | None:
-        """Return the encoded addresses of a peer that is in a view, as it or another member sent them."""
+        """Return the encoded addresses of ``peer`` (unverified), or None if they are unknown."""
         return self._peer_data.get(peer)
 
     def pending(self) -> tuple[EndpointId, ...]:
@@ -268,8 +277,8 @@ class HyParView:
     def _on_join(self, sender: EndpointId, data: bytes | None, now: float, out: list[GossipEffect]) -> bool:
         if not self._joins.take(sender, now):
             self._counters.joins_refused += 1
-            return True  # a Join above the rate limit gets no answer
-        # "starts by adding the new node to its active view, even if it has to drop a random node" (p. 6)
+            return True  # Ignore a Join above the rate limit; returning False would send a Disconnect.
+        # A joining peer is accepted even if a random neighbor must be evicted (HyParView paper, p. 6).
         if not self._add_active(sender, Priority.HIGH, now, out):
             self._counters.joins_refused += 1
             return False
@@ -278,7 +287,8 @@ class HyParView:
         self._answer(sender, Priority.HIGH, now, out)
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
-            data = self._peer_data.get(sender)  # None if the data was too large to keep
+            # Forward the stored addresses, so that oversize data from the sender is not passed on.
+            data = self._peer_data.get(sender)
             message = ForwardJoin(PeerWithData(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
         return True
@@ -296,8 +306,8 @@ class HyParView:
             # A neighbor that joins again has lost its state: tell it that we are neighbors.
             self._request(peer, Priority.HIGH, now, out, data=data)
         elif hops == 0 or len(self.active) <= 1:
-            # Upstream's deviation from the paper: the peer becomes a neighbor only when it answers, so that
-            # only reachable peers enter the view.
+            # As in iroh-gossip, and unlike in the paper, the peer becomes a neighbor only when it answers.
+            # This keeps unreachable peers out of the active view.
             if not self._request(peer, Priority.HIGH, now, out, data=data):
                 self._add_passive(peer, data, sender, out)
         else:
@@ -313,8 +323,8 @@ class HyParView:
     ) -> bool:
         request = self._pending.pop(sender, None)
         hold = self._holds.pop(sender, None)
-        # A new neighbor confirms our acceptance with a Neighbor message of its own. That one needs no answer,
-        # and must not evict anyone if we have evicted the sender meanwhile.
+        # A peer that we just accepted confirms with another Neighbor message. This echo needs no answer, and
+        # must not evict a neighbor if we have dropped the sender in the meantime.
         is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
         if sender in self.active:
             self._learn(sender, message.data, out)
@@ -324,7 +334,7 @@ class HyParView:
         priority = message.priority
         if request is None and (is_echo or not self._high_requests.take(sender, now)):
             priority = Priority.LOW
-        # "will always accept a high priority request [...] a low priority one only if it has a free slot"
+        # A low-priority request needs a free slot; a high-priority request may evict a neighbor.
         if not self._add_active(sender, priority, now, out):
             return False
         if (request is not None and request.is_choice) or (hold is not None and hold.is_choice):
@@ -357,7 +367,7 @@ class HyParView:
 
     def _on_shuffle(self, sender: EndpointId, message: Shuffle, now: float, out: list[GossipEffect]) -> None:
         if not self.is_eligible(message.origin):
-            return  # this includes our own Shuffle when it comes back
+            return  # The Shuffle was started by a blocked peer or by ourselves.
         hops = min(message.ttl, self._config.shuffle_walk_hops)
         if hops > 0 and len(self.active) > 1:
             onward = pick(self._rng, [p for p in self.active if p not in (sender, message.origin)])
@@ -365,7 +375,7 @@ class HyParView:
                 forward = Shuffle(message.origin, message.nodes, hops - 1)
                 out.append(Send((onward,), self._topic_id, forward))
                 return
-            # Upstream drops the Shuffle here; we answer it.
+            # There is no neighbor to forward the Shuffle to, so we answer it (iroh-gossip drops it).
         nodes = message.nodes[: self._config.max_nodes_per_message]
         for peer, data in nodes:
             self._add_passive(peer, data, sender, out)
@@ -399,7 +409,8 @@ class HyParView:
             longer = REFILL_BACKOFF * self._refill_delay_s
             self._refill_delay_s = min(longer, self._config.refill_interval_s)
             if not self.active:
-                self.passive.refused.clear()  # without a neighbor no Shuffle will bring other peers
+                # Retry the peers that refused us: without neighbors we cannot learn of new peers.
+                self.passive.refused.clear()
             self._refill(now, out)
         if now >= self._shuffle_at:
             self._shuffle_at = now + self._config.shuffle_interval_s
@@ -420,7 +431,8 @@ class HyParView:
         for peer in expired:
             request = self._pending.pop(peer)
             self.passive.remove(peer)
-            if peer not in self.active:  # a slow dial may still succeed
+            # Keep the connection for a grace period: the peer may still answer if dialling it was slow.
+            if peer not in self.active:
                 self.hold(peer, now, out, is_choice=request.is_choice)
         if expired:
             self._refill(now, out)
@@ -432,7 +444,8 @@ class HyParView:
         peers = sample(self._rng, [p for p in self.active if p != target], self._config.shuffle_active)
         peers += sample(self._rng, list(self.passive), self._config.shuffle_passive)
         me = PeerWithData(self._me, self.own_data)
-        nodes = self._fit(peers, 2 + 32 + 1 + 1 + _size(me))  # tags, origin, count, ttl
+        # The numbers are the encoded sizes of a Shuffle's type tags, origin id, peer count and TTL.
+        nodes = self._fit(peers, 2 + 32 + 1 + 1 + _size(me))
         message = Shuffle(self._me, (*nodes, me), self._config.shuffle_walk_hops)
         out.append(Send((target,), self._topic_id, message))
 
@@ -456,10 +469,11 @@ class HyParView:
         return True
 
     def _pick_victim(self) -> EndpointId | None:
-        """Return a random unprotected neighbor; at least one neighbor is always unprotected.
+        """Pick a random neighbor to evict.
 
-        Protected against eviction by an attacker are pinned peers and ``config.protected`` others, first
-        those that we requested ourselves, then the oldest.
+        Pinned peers and ``config.protected`` other neighbors are exempt, so that an attacker cannot replace
+        them. Neighbors that we chose ourselves are exempted first, then the oldest. A full view always leaves
+        at least one neighbor evictable.
         """
         pinned = [p for p in self.active if p in self._policy.pinned]
         others = [p for p in (*self.chosen, *self.active) if p not in self._policy.pinned]
@@ -484,7 +498,8 @@ class HyParView:
     def _drop_active(self, peer: EndpointId, reason: DownReason, out: list[GossipEffect]) -> None:
         del self.active[peer]
         self.chosen.pop(peer, None)
-        self._pending.pop(peer, None)  # an answer to an earlier request no longer counts
+        # Cancel our Neighbor request, so that a late answer is not matched to it.
+        self._pending.pop(peer, None)
         out.append(NeighborDown(self._topic_id, peer, reason))
 
     def _add_passive(
@@ -502,7 +517,7 @@ class HyParView:
         self._learn(peer, data, out)
 
     def _refill(self, now: float, out: list[GossipEffect], skip: EndpointId | None = None) -> None:
-        """Send Neighbor requests to passive peers for the free slots (p. 7)."""
+        """Send Neighbor requests to passive peers to fill the active view (HyParView paper, p. 7)."""
         waiting = sum(
             1 for peer in self._pending if peer not in self.active or self._config.answers_stay_pending
         )
@@ -530,25 +545,28 @@ class HyParView:
             self.due = min(self.due, self._refill_at)
 
     def _schedule_shuffle(self, now: float) -> None:
-        """Shuffle sooner while slots are free: a newcomer may know only the peer that let it in."""
+        """Shuffle early if the active view is not full: a new member may know one peer only."""
         if len(self.active) < self._config.active_view:
             self._shuffle_at = min(self._shuffle_at, now + self._shuffle_delay_s)
             self.due = min(self.due, self._shuffle_at)
 
     def _seeking(self, now: float) -> list[EndpointId]:
-        """Return peers outside the active view that we refused, the latest first."""
+        """Return the non-neighbors whose Join or Neighbor request we recently refused, newest first."""
         return [p for p in self._seekers.fresh(now) if p not in self.active and self.is_eligible(p)]
 
     def _ask_first(self, now: float, skip: EndpointId | None) -> list[EndpointId]:
-        """Return peers that probably have a free slot: those that we refused, then those named by others."""
+        """Return the peers that probably have a free neighbor slot.
+
+        Peers whose request we recently refused come first, then peers that other members recommended.
+        """
         named = [peer for peer in reversed(self.passive.tips) if peer not in self.passive.refused]
         likely = dict.fromkeys(self._seeking(now) + named)
         return [peer for peer in likely if peer not in self._pending and peer != skip]
 
     def _introduce(self, peer: EndpointId, now: float) -> PeerWithData | None:
-        """Return a refused peer to introduce to ``peer``, as both need a neighbor.
+        """Return a peer that we recently refused, to recommend it to ``peer``: both need a neighbor.
 
-        Each one is named only once.
+        Each refused peer is recommended only once.
         """
         other = next((seeker for seeker in self._seeking(now) if seeker != peer), None)
         return None if other is None else PeerWithData(other, self._seekers.take(other))
@@ -565,14 +583,14 @@ class HyParView:
         data: bytes | None = None,
         is_choice: bool = False,
     ) -> bool:
-        """Ask ``peer`` to be our neighbor unless a request is pending; return False when too many are."""
+        """Ask ``peer`` to be our neighbor; return False if too many other requests are pending."""
         if peer in self._pending:
             return True
         if len(self._pending) >= self._config.max_pending:
             return False
         deadline = now + self._config.request_timeout_s
         if self._config.answers_stay_pending and not is_choice:
-            deadline = inf  # upstream sets a timer only for refills
+            deadline = inf  # In iroh-gossip, only requests that refill the active view time out.
         self._pending[peer] = Request(deadline, is_choice)
         self.due = min(self.due, deadline)
         self._learn(peer, data, out)
@@ -582,8 +600,8 @@ class HyParView:
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
         """Tell a new neighbor that it is accepted.
 
-        This is no request, so it is not pending. Upstream counts it as pending, which blocks refills: on
-        average 4.46 of 5 slots are in use instead of 4.95.
+        iroh-gossip records this answer as a pending request, which keeps it from refilling its active view.
+        By default we do not, and fill on average 4.95 of 5 slots instead of 4.46.
         """
         if self._config.answers_stay_pending:
             if peer in self._pending:
@@ -598,7 +616,7 @@ class HyParView:
     def _send_disconnect(
         self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerWithData | None = None
     ) -> None:
-        # A peer that loses us must not run out of contacts (upstream, hyparview.rs:363).
+        # Send the peer other members to connect to before we disconnect (as iroh-gossip, hyparview.rs:363).
         count = self._config.shuffle_active + self._config.shuffle_passive
         self._send_shuffle_reply(peer, count, out, first=first)
         out.append(Send((peer,), self._topic_id, Disconnect(alive)))
@@ -607,16 +625,18 @@ class HyParView:
     def _send_shuffle_reply(
         self, to: EndpointId, count: int, out: list[GossipEffect], *, first: PeerWithData | None = None
     ) -> None:
-        """Send ``count`` known peers.
+        """Send a ShuffleReply with up to ``count`` known peers.
 
-        Sidecars take the first one for a peer with a free slot: ``first``, if given.
+        ``first``, if given, leads the list: a receiving sidecar assumes that the first peer has a free
+        neighbor slot.
         """
         nodes = [] if first is None or 2 + 1 + _size(first) > self._max_body else [first]
         named = [to, *(node.endpoint_id for node in nodes)]
         peers = sample(self._rng, [p for p in self.passive if p not in named], count - len(nodes))
         left = count - len(nodes) - len(peers)
         peers += sample(self._rng, [p for p in self.active if p not in named], left)
-        nodes += self._fit(peers, 2 + 1 + sum(map(_size, nodes)))  # tags, count
+        # The numbers are the encoded sizes of a ShuffleReply's type tags and peer count.
+        nodes += self._fit(peers, 2 + 1 + sum(map(_size, nodes)))
         out.append(Send((to,), self._topic_id, ShuffleReply(tuple(nodes))))
 
     def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerWithData, ...]:
@@ -639,7 +659,7 @@ class HyParView:
         return None if data is None or len(data) > self._config.max_peer_data_bytes else data
 
     def _learn(self, peer: EndpointId, data: bytes | None, out: list[GossipEffect]) -> None:
-        """Store ``data`` of a peer that is in a view; tell the driver if it is new."""
+        """Store the encoded addresses of a peer that we track; emit ``PeerDataLearned`` if they changed."""
         data = self._checked(data)
         if data is None or self._peer_data.get(peer) == data:
             return

@@ -38,11 +38,11 @@ class Buckets:
         return granted
 
 
-_ROUNDING = 1e-9  # so that ten refills of 0.1 tokens make one whole token
+_ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0.1 make one whole token.
 
 
 class GraftAnswers:
-    """Limits answers to one peer's Grafts: ``per_s`` a second, and ``of_one`` for the same payload."""
+    """Limits Graft answers per peer: ``per_s`` payloads a second, each at most ``of_one`` times."""
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 
@@ -50,7 +50,7 @@ class GraftAnswers:
         self._of_one = of_one
         self._records = records
         self._rate = Buckets(per_s=per_s, burst=per_s, limit=peers)
-        # (peer, message) -> requests, the latest last.
+        # How often each peer has requested each message, least recently requested first.
         self._times: dict[tuple[EndpointId, MessageId], int] = {}
 
     def __len__(self) -> int:
@@ -58,7 +58,7 @@ class GraftAnswers:
 
     @property
     def peers(self) -> int:
-        """Number of peers that are remembered for having requested payloads."""
+        """Number of peers whose Graft rate is being tracked."""
         return len(self._rate)
 
     def take(self, peer: EndpointId, message_id: MessageId, now: float) -> bool:
@@ -87,7 +87,7 @@ class Total:
 class PeerPolicy:
     """The application's pinned and blocked peers, shared by all topics.
 
-    Dicts, because they keep their order.
+    The dicts serve as ordered sets.
     """
 
     pinned: dict[EndpointId, None]
@@ -98,23 +98,24 @@ class PeerPolicy:
 class TopicCounters:
     """Counters of one topic since we joined it."""
 
-    joins: int = 0  # Joins accepted
-    joins_refused: int = 0  # over the rate limit, or no neighbor could be evicted
+    joins: int = 0  # Join messages that we accepted.
+    joins_refused: int = 0  # Joins refused by the rate limit or because no neighbor could be evicted.
     published: int = 0
     delivered: int = 0
     duplicates: int = 0
-    rejected: int = 0  # refused by the ``accept`` callback: neither delivered nor forwarded
-    spoofed: int = 0  # the content's hash is not the message id
+    rejected: int = 0  # Payloads that the ``accept`` callback refused; they are not delivered or forwarded.
+    spoofed: int = 0  # Payloads dropped because their hash differs from their message id.
     bytes_delivered: int = 0
     grafts_sent: int = 0
     grafts_received: int = 0
-    grafts_refused: int = 0  # over the rate limit, or the same payload requested too often
+    # Grafts ignored because the peer exceeded its rate or requested the same payload too often.
+    grafts_refused: int = 0
     prunes_sent: int = 0
     prunes_received: int = 0
     announced: int = 0  # ids received in IHave messages
     announced_ignored: int = 0  # announced ids that were ignored because a limit was reached
     broken_promises: int = 0  # Grafts that were not answered with the payload in time
-    repaired: int = 0  # payloads that came from the peer we had sent a Graft
+    repaired: int = 0  # Missing payloads that we fetched with a Graft.
     probes: int = 0
     probes_answered: int = 0
 

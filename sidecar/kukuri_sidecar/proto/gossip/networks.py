@@ -10,7 +10,7 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 IPV4_PREFIX = 24  # one customer of a provider easily gets several addresses in a /24
 IPV6_PREFIX = 48  # an ordinary site has a whole /48
-CACHED = 256  # enough for the peers in the views of a few topics
+CACHED = 256  # This cache size covers all active and passive peers of a few topics.
 
 
 @lru_cache(maxsize=CACHED)

@@ -1,4 +1,7 @@
-"""Offers: announcements of past messages to a new neighbor. A newcomer ignores those from before its join."""
+"""Keeps a new member from fetching messages that were published before it joined.
+
+Members announce their cached messages to a new neighbor. These initial IHaves are called an offer.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +11,26 @@ from math import inf
 from kukuri_sidecar.proto.gossip.config import MIN_PROBE_AGE_S
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# How long we expect an offer from a new neighbor; packet loss may delay it.
+# IHaves that arrive within this time of gaining a neighbor may list old messages; it allows for packet loss.
 OFFER_S = 0.5
 
 
 class Offers(dict[EndpointId, float]):
-    """Maps each neighbor from which we expect an offer to the time at which we stop expecting it.
+    """Maps each new neighbor to the time until which its IHaves may list messages from before our join.
 
-    Only a newcomer has such neighbors: a peer that lost its connection wants to hear what it missed.
-    ``past_s`` is how long members keep payloads for others; 0 if they offer none.
+    Entries are added only while we are new in the topic: after a lost connection we do want old messages.
+    ``past_s`` is how long members cache payloads, or 0 if they do not announce them to new neighbors.
     """
 
     __slots__ = ("_entered_at", "_past_s")
 
     def __init__(self, past_s: float) -> None:
         self._past_s = past_s
-        self._entered_at = inf  # when the first neighbor came; -inf once a connection was lost
+        # When we got our first neighbor; -inf after a lost connection, which turns the filtering off.
+        self._entered_at = inf
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Expect an offer from a new neighbor if we are new in the topic ourselves."""
+        """Start filtering old messages out of a new neighbor's IHaves, if we joined only recently."""
         self._entered_at = min(self._entered_at, now)
         if now < self._entered_at + self._past_s:
             self[peer] = now + OFFER_S
@@ -39,7 +43,7 @@ class Offers(dict[EndpointId, float]):
         return self._entered_at <= now < self._entered_at + MIN_PROBE_AGE_S
 
     def cut_off(self) -> None:
-        """Stop ignoring offers: after a lost connection they may contain messages that we missed."""
+        """Stop filtering old messages out of IHaves: after a lost connection we may have missed them."""
         self._entered_at = -inf
         self.clear()
 
@@ -50,9 +54,9 @@ class Offers(dict[EndpointId, float]):
         seen: Container[bytes],
         now: float,
     ) -> tuple[tuple[MessageId, int], ...]:
-        """Return the announcements that we may have missed. ``sender`` must be one of these neighbors.
+        """Return ``items`` without the messages from before our join. ``sender`` must be a key of this dict.
 
-        Offers are in order of time: everything before the first message that we have is from before our join.
+        The items are in chronological order, so all before the first id in ``seen`` count as too old.
         """
         if now < self[sender]:
             known = next((i for i, (message_id, _) in enumerate(items) if message_id in seen), None)

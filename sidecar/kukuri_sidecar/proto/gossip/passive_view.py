@@ -25,8 +25,10 @@ class PassiveView:
         self.sources: dict[EndpointId, EndpointId | None] = {}
         self.leaving: dict[EndpointId, None] = {}  # peers whose connection is about to close
         self.refused: dict[EndpointId, None] = {}  # peers that had no free slot for us since the last shuffle
-        self.tips: dict[EndpointId, None] = {}  # peers that others named because they have free slots too
-        self._reserve: dict[EndpointId, EndpointId | None] = {}  # evicted from a full view, oldest first
+        # Peers that other members recommended as having a free neighbor slot.
+        self.tips: dict[EndpointId, None] = {}
+        # Entries evicted from ``sources``, oldest first, kept as a fallback.
+        self._reserve: dict[EndpointId, EndpointId | None] = {}
         self._rng = rng
         self._data = data
 
@@ -41,11 +43,11 @@ class PassiveView:
 
     @property
     def reserve(self) -> int:
-        """Number of peers in the reserve."""
+        """Number of evicted peers that are kept as a fallback."""
         return len(self._reserve)
 
     def add(self, peer: EndpointId, data: bytes | None, source: EndpointId | None) -> list[EndpointId]:
-        """Add a peer that ``source`` named; return the peers that were evicted for it."""
+        """Add a peer that we learned of from ``source``; return the peers evicted to make room."""
         evicted: list[EndpointId | None] = []
         if source is not None:
             told = [p for p, teller in self.sources.items() if teller == source]
@@ -70,12 +72,12 @@ class PassiveView:
         self.tips.pop(peer, None)
 
     def promote(self, peer: EndpointId) -> None:
-        """Remove a peer that became a neighbor, from the reserve too."""
+        """Remove a peer that became a neighbor from both the passive view and the reserve."""
         self.remove(peer)
         self._reserve.pop(peer, None)
 
     def take_reserve(self, is_welcome: Callable[[EndpointId], bool]) -> None:
-        """Move peers from the reserve into the view, once all others have been asked without success."""
+        """Move previously evicted peers back into the view; call this when no other passive peer is left."""
         for peer in sample(self._rng, list(self._reserve), self.config.passive_view):
             source = self._reserve.pop(peer)
             if is_welcome(peer):

@@ -1,8 +1,8 @@
 """Cache of payloads that neighbors may request, with one byte limit for all topics.
 
-Payloads expire in the order of their arrival. They are packed into large pieces, because a flood leaves tens
-of thousands of them for half a minute. As objects they would fragment the heap, so that its memory could not
-be returned to the system later, and the garbage collector would have to visit them all.
+Payloads expire in order of arrival. They are packed into large buffers ("pieces"), because under heavy load
+tens of thousands stay cached for 30 s. Separate objects would slow the garbage collector and fragment the
+heap, so that memory could not be returned to the system.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ from struct import Struct
 from kukuri_sidecar.wire.gossip_messages import Gossip
 
 PIECE_BYTES = 1 << 14
-ENTRY_BYTES = 220  # measured memory of a payload, beside its content
-_HEAD = Struct("=d32sII")  # expiry time, id, hops, size of the content that follows
+ENTRY_BYTES = 220  # Measured memory overhead of one cached payload.
+# Header stored before each payload: expiry time, message id, hop count, content size.
+_HEAD = Struct("=d32sII")
 
 
 class TopicPayloads:
@@ -24,10 +25,11 @@ class TopicPayloads:
     __slots__ = ("_gone", "_oldest_at", "_pieces", "_starts", "content_bytes")
 
     def __init__(self) -> None:
-        self._starts: dict[bytes, int] = {}  # id -> offset, as if every piece had PIECE_BYTES
+        # Maps each message id to its position: buffer number * PIECE_BYTES + offset within that buffer.
+        self._starts: dict[bytes, int] = {}
         self._pieces: deque[bytearray] = deque()
-        self._gone = 0  # pieces that have been removed from the front
-        self._oldest_at = 0  # offset of the oldest payload in the first piece
+        self._gone = 0  # Number of buffers removed from the front of ``_pieces`` so far.
+        self._oldest_at = 0  # Offset of the oldest payload in ``_pieces[0]``.
         self.content_bytes = 0
 
     def __len__(self) -> int:
@@ -37,7 +39,7 @@ class TopicPayloads:
         return message_id in self._starts
 
     def get(self, message_id: bytes) -> tuple[bytes, int] | None:
-        """Return a payload's content and hops."""
+        """Return a payload's content and hop count, or None if it is not cached."""
         start = self._starts.get(message_id)
         if start is None:
             return None
@@ -47,7 +49,7 @@ class TopicPayloads:
         return bytes(piece[at : at + size]), hops
 
     def newest(self, most: int) -> list[tuple[bytes, int]]:
-        """Return id and hops of the latest ``most`` payloads, the newest last."""
+        """Return (message id, hop count) of up to ``most`` of the newest payloads, in order of arrival."""
         starts = list(islice(reversed(self._starts.values()), most))
         heads = [_HEAD.unpack_from(*self._find(start)) for start in reversed(starts)]
         return [(message_id, hops) for _, message_id, hops, _ in heads]

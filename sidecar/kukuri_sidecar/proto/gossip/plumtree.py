@@ -38,11 +38,14 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 Peers = tuple[EndpointId, ...]
 
-MAX_ROUND = 0xFFFF  # u16 on the wire; we saturate, upstream adds unchecked
-MAX_TARGET_SETS = 64  # senders whose receivers are cached; only neighbors send often
+# The hop count is a u16 on the wire. We stop counting at this value; iroh-gossip does not check for overflow.
+MAX_ROUND = 0xFFFF
+# Size of the cache of recipients per sender. A small cache suffices, as only neighbors send often.
+MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# Asks a sidecar to send us all payloads again, after a neighbor that delivered some has left.
+# This special Graft asks a sidecar to stop skipping payloads that it assumes we get from other peers. It is
+# sent when we lose a neighbor.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -53,16 +56,20 @@ class _Missing:
 
     def __init__(self, heard_at: float) -> None:
         self.heard_at = heard_at
-        self.sources: dict[EndpointId, int] = {}  # peers that announced it -> round, oldest first
+        # Maps each peer that announced the payload to the hop count in its IHave, oldest first.
+        self.sources: dict[EndpointId, int] = {}
         self.asked: EndpointId | None = None  # the peer that has been sent a Graft
-        self.due = inf  # the current deadline; timers for this id with another time are stale
+        # When to send the next Graft; heap entries for this payload with another time are stale.
+        self.due = inf
 
 
 class PlumTree:
-    """The broadcast tree of one topic. Methods append their effects to ``out``; ``due`` is the next deadline.
+    """The broadcast tree of one topic.
 
-    ``eager`` and ``lazy`` together are exactly the neighbors. Other peers get answers but never enter either
-    set; with upstream they do, and are dialled for nothing later.
+    Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
+
+    Every neighbor is in either ``eager`` or ``lazy``. Non-neighbors get answers but never enter these sets;
+    iroh-gossip adds them and later dials them needlessly.
     """
 
     __slots__ = (
@@ -135,25 +142,31 @@ class PlumTree:
         self.timing = GraftTiming(config)
         self._offers = Offers(config.cache_s if config.max_offered else 0.0)
         self._shelf = TopicPayloads()
-        self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}  # sender -> (eager, lazy) receivers
+        # Caches the (eager, lazy) neighbors to forward to, per sender; the key None is for our own messages.
+        self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}
         self._announcements = Announcements(
             topic_id, wait_s=config.dispatch_s, ids_per_frame=self._ids_per_frame
         )
         self._late_announcements = Announcements(
             topic_id, wait_s=config.late_dispatch_s, ids_per_frame=self._ids_per_frame
         )
-        self._missing: dict[MessageId, _Missing] = {}  # oldest first
+        # Payloads that were announced to us and have not arrived, oldest first.
+        self._missing: dict[MessageId, _Missing] = {}
         self._promised: dict[EndpointId, dict[MessageId, None]] = {}
-        self._in_flight: dict[EndpointId, int] = {}  # peer -> Grafts without a payload so far
+        self._in_flight: dict[EndpointId, int] = {}  # Number of our unanswered Grafts to each peer.
         self._unkept = UndeliveredAnnouncements(config.missing_s)
         # Heap of Graft timers. An entry is stale if its time differs from its message's ``due``.
         self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
-        self._steering: bytes = b""  # id of the one message whose duplicates may change the tree
-        self._steers_until = -inf  # when another message is chosen for that
-        self._rests = False  # all neighbors get copies, so the tree need not change often
-        self._cut_until = -inf  # an eager neighbor has just left: request missing payloads sooner
-        # A shorter path under observation: (its peer, the current sender, payloads in a row on it).
+        # Id of the only message whose duplicates may currently prune eager links.
+        self._steering: bytes = b""
+        self._steers_until = -inf  # From this time on, the next new message replaces ``_steering``.
+        # True while even lazy neighbors are all sent full payloads, so the tree is reshaped less often.
+        self._rests = False
+        # Until this time the Graft timeout is shortened, because an eager neighbor has left.
+        self._cut_until = -inf
+        # Candidate for a shorter path: (neighbor that announced fewer hops, neighbor that sends the payloads
+        # now, number of consecutive times that we saw this pair).
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -180,16 +193,16 @@ class PlumTree:
             self._announce((peer,), MessageId(message_id), hops, now)
 
     def withheld(self, peer: EndpointId, message_id: MessageId, hops: int, now: float) -> None:
-        """Announce a payload that was not sent to ``peer`` after all, if it is still cached."""
+        """Send ``peer`` an IHave for a payload that was dropped from its send queue, if still cached."""
         if message_id in self._shelf:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """Stop ignoring old announcements, because a lost connection may have cost us those messages."""
+        """Stop ignoring IHaves for old messages, which we may have missed because a connection was lost."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
-        """Remove a neighbor and its announcements (p. 9), and ask the others for what it used to deliver."""
+        """Remove a neighbor and its IHaves; ask the remaining sidecars to stop skipping payloads for us."""
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -215,7 +228,7 @@ class PlumTree:
                 self._drop_missing(message_id, missing)
 
     def close(self) -> None:
-        """Release the topic's share of common budgets."""
+        """Free what this topic holds in the caches and limits that all topics share."""
         for peer in (*self.eager, *self.lazy):
             self._trees.forget(peer)
         self._payloads.empty(self._shelf)
@@ -239,7 +252,8 @@ class PlumTree:
             return
         self.seen.add(message_id, now)
         self._steer(message_id, content, now)
-        if not self.eager:  # only lazy neighbors: the payload would have to wait for a Graft
+        if not self.eager:
+            # Make all neighbors eager, or none would get the payload before requesting it with a Graft.
             for peer in tuple(self.lazy):
                 self._to_eager(peer)
         self._spread(message, *self._receivers(None), now, out)
@@ -248,7 +262,7 @@ class PlumTree:
             self._drop_missing(message_id, missing)
 
     def broadcast_to_neighbors(self, message_id: MessageId, content: bytes, out: list[GossipEffect]) -> None:
-        """Publish to all neighbors, which do not forward it. Upstream leaves out the lazy ones."""
+        """Publish to all neighbors, which do not forward the message. iroh-gossip skips lazy neighbors."""
         self._counters.published += 1
         everybody = (*self.eager, *self.lazy)
         if everybody:
@@ -271,7 +285,7 @@ class PlumTree:
             counters.spoofed += 1
             return
         if not self._accept(sender, content, now):
-            # Mark it as seen all the same, so that it is neither requested again nor forwarded.
+            # Mark the rejected message as seen, so that it is neither requested again nor forwarded.
             counters.rejected += 1
             self.seen.add(digest, now)
             if (unwanted := self._missing.get(message_id)) is not None:
@@ -302,7 +316,7 @@ class PlumTree:
         out.append(Delivered(self._topic_id, message_id, content, sender, hops))
 
     def ihave(self, sender: EndpointId, message: IHave, now: float) -> None:
-        """Handle announcements; payloads that do not arrive by themselves are requested later."""
+        """Handle an IHave: schedule a Graft for each unknown id, in case its payload does not arrive."""
         items = message.items
         if sender in self._offers:
             items = self._offers.since_we_came(sender, items, self.seen, now)
@@ -371,7 +385,7 @@ class PlumTree:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         config, promised, in_flight = self._config, self._promised.values(), self._in_flight.values()
         rated = max(len(self._ids_rate), self._answers.peers)
         return {
@@ -395,16 +409,18 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        self._offers.pop(peer, None)  # it has sent payloads, so its next announcements are about new messages
+        # Payloads have crossed this link, so the peer's further IHaves are about new messages and need no
+        # filtering.
+        self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
             self.lazy[peer] = None
             self._targets.clear()
 
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
-        """Make the sender of a new payload eager.
+        """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        A copy has this effect only if its message may change the tree.
+        A payload sent in place of an IHave counts only if it is the message chosen to reshape the tree.
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -414,7 +430,7 @@ class PlumTree:
         self._to_eager(sender)
 
     def _receivers(self, sender: EndpointId | None) -> tuple[Peers, Peers]:
-        """Return which peers get the payload, and which the announcement, of a message from ``sender``."""
+        """Return the eager and the lazy neighbors, both without ``sender``."""
         receivers = self._targets.get(sender)
         if receivers is None:
             eager = tuple(peer for peer in self.eager if peer != sender)
@@ -426,22 +442,22 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Choose the message that may change the tree, see ``_steers``."""
+        """Decide whether this message becomes the one whose duplicates may prune links; see ``_steers``."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._rests and not is_copied):
             self._steering = message_id
-            # The tree matters little while every neighbor gets a copy anyway.
+            # The tree's shape matters little while even lazy neighbors are all sent full payloads.
             self._rests = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
             self._steers_until = now + (self._config.calm_steer_s if self._rests else self._config.steer_s)
 
     def _steers(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the tree.
 
-        The paths of one message form a tree, but links pruned after several messages at once do not leave
-        one: after a burst upstream's nodes have pruned nearly all links, and one payload in five has to be
-        requested. So only one message per ``steer_s`` counts, the one with the smallest id; all nodes see
-        about the same messages and choose the same one.
+        Pruning on the duplicates of one message leaves a spanning tree; pruning on several concurrent
+        messages does not. After a burst, iroh-gossip has pruned nearly all links and must request one payload
+        in five. So only the message with the smallest id in each ``steer_s`` interval may prune. All nodes
+        see about the same messages, so they agree on this choice.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -463,10 +479,10 @@ class PlumTree:
     def _spread(
         self, message: Gossip, eager: Peers, lazy: Peers, now: float, out: list[GossipEffect]
     ) -> None:
-        """Send a new payload to ``eager`` and to neighbors that take copies; announce it to the others.
+        """Send a new payload to ``eager`` and to the lazy neighbors that accept payloads; IHave to the rest.
 
-        A neighbor that another peer serves by the source tree gets a late announcement instead, in case that
-        fails.
+        A neighbor that is known to get this publisher's messages from another peer is only sent a delayed
+        IHave, as a fallback.
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -559,10 +575,11 @@ class PlumTree:
             self._counters.grafts_sent += 1
             out.append(Send((peer,), self._topic_id, Graft(message_id, hops)))
         if missing.sources or missing.asked is not None:
-            # "another timer [...] to ensure that the message will be requested to another neighbor" (p. 9)
+            # Retry with another peer if the payload still does not arrive (PlumTree paper, p. 9).
             self._arm(message_id, missing, now + self.timing.retry_s)
         else:
-            self._drop_missing(message_id, missing)  # a later announcement starts again
+            # No peer is left to ask. A later IHave will register the payload as missing again.
+            self._drop_missing(message_id, missing)
 
     def _first_expiry(self) -> float:
         oldest = next(iter(self._missing.values())).heard_at if self._missing else inf
@@ -582,7 +599,7 @@ class PlumTree:
         out += [PromisesBroken(*liar) for liar in self._unkept.judge(self.seen, now).items()]
 
     def _settle(self, missing: _Missing) -> None:
-        """Close the pending Graft: it has been answered or never will be."""
+        """Stop counting the Graft for this payload as in flight: it was answered or has been given up."""
         peer, missing.asked = missing.asked, None
         if peer is not None and peer in self._in_flight:
             self._in_flight[peer] -= 1
@@ -597,7 +614,11 @@ class PlumTree:
         now: float,
         out: list[GossipEffect],
     ) -> None:
-        """Handle the arrival of an announced payload: learn from its delay, prefer a much shorter path."""
+        """Handle the arrival of a payload that an IHave had announced.
+
+        Its delay updates the Graft timeout. A neighbor that repeatedly announced a much lower hop count
+        replaces ``sender`` as an eager peer.
+        """
         message_id = onward.id
         if missing.asked == sender:
             self._counters.repaired += 1
@@ -619,7 +640,8 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # Unlike iroh-gossip, graft an eager peer too: its announcement shows that it counts us as lazy.
+        # Unlike iroh-gossip, send the Graft even if we treat ``best`` as eager: its IHave shows that it
+        # treats us as lazy.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))
@@ -647,7 +669,7 @@ class PlumTree:
 
 
 def _gossip_size(message: Gossip) -> int:
-    """Return an upper bound of the body's size, which is exact near the frame limit, where it matters."""
+    """Return an upper bound on the encoded size of ``message``; it is exact near the frame limit."""
     hops = message.round or 0
     length = len(message.content)
     trailer = TREE_TRAILER_BYTES if message.tree else 0

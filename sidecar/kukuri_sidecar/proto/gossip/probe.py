@@ -1,9 +1,9 @@
-"""Partition probe: finds parts of a topic's swarm that have lost each other.
+"""Detects and heals partitions of a topic's swarm.
 
-With iroh-gossip partitions never heal by themselves: each part has a complete membership that does not know
-the other one. So we announce a message that every member must have by now to one member outside our view. If
-it has the message, it stays silent. If it asks for it, it is in another part, and gets the payload and our
-Join. iroh-gossip's nodes answer announcements from non-neighbors, too.
+In iroh-gossip a partition never heals, because the nodes on each side fill their views from that side. So we
+periodically send a non-neighbor a probe: an IHave for a message that every member should have by now. A peer
+that requests the message must be in another partition, and we send it the payload and a Join. This works with
+iroh-gossip nodes too, as they answer IHaves from non-neighbors.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-PROBE_ROUND = 1  # hop count in the announcement; any plausible value will do
-KNOWN_EVERY = 4  # one probe in this many goes to a passive peer, which may be in another part as well
-MAX_PROBED = 16  # answers come within a second, probes are sent every 20 s
+PROBE_ROUND = 1  # Hop count in a probe's IHave; any plausible value will do.
+# One probe in this many goes to the passive view, whose peers may also be in another partition.
+KNOWN_EVERY = 4
+# Limit on remembered probes. Few are needed: one is sent every 20 s, and answers come within a second.
+MAX_PROBED = 16
 SPREAD = 0.5  # intervals vary by 25 % either way, so that nodes that started together do not probe together
 
 
@@ -37,7 +39,7 @@ class _Member:
 
 
 class Probe:
-    """Remembered members of one topic, and the times to probe them."""
+    """Detects partitions of one topic by periodically probing members that are not our neighbors."""
 
     __slots__ = (
         "_config",
@@ -64,20 +66,23 @@ class Probe:
         self._counters = counters
         # Former and present neighbors, least recently heard first.
         self._members: dict[EndpointId, _Member] = {}
-        self._discovered: dict[EndpointId, None] = {}  # found by discovery, oldest first
-        self._messages: deque[tuple[float, MessageId]] = deque()  # one per second, oldest first
+        # Members of the topic that discovery found, oldest first.
+        self._discovered: dict[EndpointId, None] = {}
+        # (Time seen, id) of recent messages for use in probes: at most one per second, oldest first.
+        self._messages: deque[tuple[float, MessageId]] = deque()
         # Maps each probed peer to the message that we announced to it, oldest first.
         self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        self.note_at = 0.0 if config.enabled else inf  # when to remember the next message
+        # Earliest time at which ``note_message`` should be called again.
+        self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
     # --- what happens in the topic -----------------------------------------------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
-        """Remember a message for probes, one per second; call when ``now >= note_at``."""
+        """Store a message id for later probes. Call only if ``now >= note_at``, at most once a second."""
         self.note_at = now + 1.0
         self._messages.append((now, message_id))
         while self._messages[0][0] < now - self._config.max_age_s:
@@ -122,7 +127,7 @@ class Probe:
     def grafted(
         self, sender: EndpointId, message_id: MessageId | None, membership: HyParView, now: float
     ) -> bool:
-        """Return whether this Graft shows that ``sender`` is in another part of the swarm: join it then."""
+        """Return whether to join ``sender``: a Graft that answers our probe shows a partition between us."""
         if message_id is None or self._probed.get(sender) != message_id:
             return False
         del self._probed[sender]
@@ -130,7 +135,7 @@ class Probe:
         return sender not in membership.active and self._joins.take(now)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {
             "gossip.remembered": (len(self._members), self._config.max_remembered),
             "gossip.discovered": (len(self._discovered), self._config.max_discovered),
@@ -140,7 +145,10 @@ class Probe:
     # --- time --------------------------------------------------------------------------------------------
 
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
-        """Probe one peer or send it a Join, if there is reason to."""
+        """Probe one peer for a partition.
+
+        Without neighbors or a suitable message, a rate-limited Join may be sent instead.
+        """
         config = self._config
         is_lonely = not membership.active
         self.due = now + self._wait(config.join_interval_s if is_lonely else config.interval_s)
@@ -176,13 +184,13 @@ class Probe:
         out.append(Send((target,), self._topic_id, IHave(((message_id, PROBE_ROUND),))))
 
     def _tell_address(self, target: EndpointId, out: list[GossipEffect]) -> None:
-        """Tell the driver the peer's addresses, which it may have forgotten."""
+        """Emit the stored addresses of ``target``, so that the driver can dial it."""
         member = self._members.get(target)
         if member is not None and member.data:
             out.append(PeerDataLearned(target, member.data))
 
     def _message(self, now: float) -> MessageId | None:
-        """Return the latest message that every member of our part must have by now."""
+        """Return the newest message that is old enough to have reached every connected member, if any."""
         config = self._config
         for at, message_id in reversed(self._messages):
             if now >= at + config.min_age_s:

@@ -7,7 +7,8 @@ from math import inf
 
 from kukuri_sidecar.wire.ids import EndpointId
 
-STALL_S = 0.2  # a deadline noticed later than this means that our process stalled, not that the peer is late
+# If a timer fires this much too late, we assume that our process stalled and do not blame the peer.
+STALL_S = 0.2
 
 
 @dataclass(slots=True)
@@ -15,12 +16,16 @@ class Request:
     """A Neighbor message that waits for its answer."""
 
     deadline: float
-    is_choice: bool  # we chose the peer for a free slot; it was not named by a ForwardJoin
+    # True if we chose the peer ourselves, False if we are reacting to a message such as a ForwardJoin.
+    is_choice: bool
     is_stretched: bool = False  # the deadline was extended once, after our process stalled
 
 
 class Requests(dict[EndpointId, Request]):
-    """Pending requests, the oldest first. ``timeout_s`` is the extension after a stall of our process."""
+    """Pending Neighbor requests by peer, oldest first.
+
+    If our process stalls past a deadline, the request gets another ``timeout_s`` seconds.
+    """
 
     __slots__ = ("_timeout_s",)
 
@@ -32,9 +37,9 @@ class Requests(dict[EndpointId, Request]):
         return min((request.deadline for request in self.values()), default=inf)
 
     def expired(self, now: float) -> list[EndpointId]:
-        """Return the peers whose answer is late.
+        """Return the peers whose request has timed out.
 
-        After a stall of our process extend the deadline once instead.
+        A deadline that passed while our process was stalled is extended instead, once per request.
         """
         late = []
         for peer, request in self.items():

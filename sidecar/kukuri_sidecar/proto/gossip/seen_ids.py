@@ -13,27 +13,28 @@ from typing import Any
 
 
 class SeenIds:
-    """Ids of one topic's messages in the order of their arrival, kept for ``keep_s`` seconds.
+    """Ids of one topic's messages in order of arrival, kept for ``keep_s`` seconds.
 
-    A flood leaves tens of thousands of them for a minute and a half. As objects they would fragment the heap,
-    so that its memory could not be returned to the system later; here each takes 18 bytes in a few large
-    arrays. An id is recognized by 74 of its bits: too many for an attacker to
-    craft a message that is mistaken for another one.
+    Under heavy load there are tens of thousands of ids. Separate objects would fragment the heap, so the ids
+    are packed into a few arrays, at 18 bytes each. Only 74 bits of an id are compared, which is still too
+    many for an attacker to craft a message that matches a given id.
     """
 
     __slots__ = ("_came_at", "_keep_s", "_shelves", "_where")
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
-        # Ids are grouped by their first 10 bits; each group holds 8 more bytes per id, oldest first.
+        # Hash table: the key is an id's first 10 bits; the value concatenates ``id[2:10]`` of all ids with
+        # that prefix, oldest first.
         self._shelves: dict[int, bytearray] = {}
-        self._where = array("H")  # the group of each id, oldest first
+        self._where = array("H")  # The ``_shelves`` key of each id, oldest first.
         self._came_at = array("d")  # the arrival time of each id, oldest first
 
     def __len__(self) -> int:
         return len(self._where)
 
-    def __contains__(self, message_id: Any) -> bool:  # Any: ``Container`` accepts every type
+    # The parameter is ``Any`` because the ``Container`` protocol must accept every type.
+    def __contains__(self, message_id: Any) -> bool:
         shelf = self._shelves.get(message_id[0] << 2 | message_id[1] >> 6)
         return shelf is not None and message_id[2:10] in shelf
 

@@ -1,9 +1,9 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-The first small message of a publisher is flooded. A neighbor that sends it to us although we have it got it
-from another peer, so later messages of the same tree are not sent there. A neighbor that first got it from us
-never sends it back: that link stays in the tree, and such links reach every peer. This needs no control
-messages.
+A publisher's first small message is flooded. A neighbor that sends us a duplicate evidently has another
+source, so we skip that neighbor for later messages of the same tree. A neighbor that got the message from us
+first sends no duplicate, so its link stays in the tree. The remaining links reach every peer, and no control
+messages are needed.
 """
 
 from __future__ import annotations
@@ -13,28 +13,34 @@ from math import inf
 from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-MAX_TREES = 1_024  # for all topics; messages of a forgotten tree are flooded
-MESSAGES = 16  # messages per tree; then a new one is built, because neighbors change
+MAX_TREES = 1_024  # Limit on per-publisher trees over all topics; messages of an evicted tree are flooded.
+MESSAGES = 16  # A publisher starts a new tree after this many messages, because neighbors change.
 # After a pause this long the next message is flooded again, in case a link of the old tree has failed.
 SILENCE_S = 30.0
-# A neighbor that had to request a payload gets every payload for this long: its source may be dropping them.
+# A neighbor that had to request a payload is sent every payload for this long, because its usual source may
+# be dropping payloads.
 DOUBT_S = 60.0
 
 
 class SourceTrees:
-    """For each tree, the neighbors that other peers serve. Shared by all topics, as tree ids are unique."""
+    """Tracks, per publisher tree, the neighbors that get its messages from other peers and can be skipped.
+
+    All topics share one instance, as tree ids are unique.
+    """
 
     __slots__ = ("_doubted", "_served")
 
     def __init__(self) -> None:
-        self._served: dict[bytes, set[EndpointId]] = {}  # tree -> neighbors that need nothing from us
-        self._doubted: dict[EndpointId, float] = {}  # neighbors that need everything -> until when
+        # Maps each tree id to the neighbors that get the tree's messages from other peers.
+        self._served: dict[bytes, set[EndpointId]] = {}
+        # Maps each neighbor that missed a payload to the time until which we never skip it.
+        self._doubted: dict[EndpointId, float] = {}
 
     def __len__(self) -> int:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Record that ``sender`` got a message from another peer, if it is the first message of its tree."""
+        """Handle a duplicate: if it is the first message of its tree, skip ``sender`` for the later ones."""
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
             return
@@ -50,13 +56,13 @@ class SourceTrees:
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Send everything to ``peer`` until the next trees are built."""
+        """Stop skipping ``peer`` when forwarding the messages of any existing tree."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
 
     def doubt(self, peer: EndpointId, now: float) -> None:
-        """Send everything to a neighbor for a while, because other peers failed to serve it."""
+        """Forward every payload to ``peer`` for ``DOUBT_S``, because its other sources failed to deliver."""
         self.forget(peer)
         self._doubted[peer] = now + DOUBT_S
 
@@ -72,7 +78,7 @@ class OwnTree:
         self._last_at = -inf
 
     def next(self, message_id: MessageId, now: float) -> bytes:
-        """Return the tree id for a new message. The first message of a tree gives it its id."""
+        """Return the tree id for a new message. A tree id is a prefix of the id of its first message."""
         if not self._left or now >= self._last_at + SILENCE_S:
             self._tree, self._left = bytes(message_id[:TREE_BYTES]), MESSAGES
         self._left -= 1

@@ -1,4 +1,4 @@
-"""Gossip core of one node: all topics behind ``handle``, ``deadline`` and ``on_deadline``."""
+"""The gossip state machine of one node, which dispatches events and timers to its topics."""
 
 from __future__ import annotations
 
@@ -85,9 +85,9 @@ class GossipCore:
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
     ) -> None:
-        """``digest`` is BLAKE3-256, which makes message ids. Without ``accept`` every message is accepted.
+        """``digest`` computes message ids (BLAKE3-256). Without ``accept`` every message is accepted.
 
-        ``takes_copies`` tells which peers accept copies (see ``copies``); by default none do.
+        ``takes_copies`` tells whether a peer accepts small payloads in place of IHaves; by default none does.
         """
         self._me = me
         self._rng = rng
@@ -105,7 +105,7 @@ class GossipCore:
         self._trees = SourceTrees()
         self._missing_total = Total(config.broadcast.max_missing)
         self._evict_at = inf
-        self._next = inf  # no topic is due before this
+        self._next = inf  # No topic has a deadline before this time.
         self.ignored = 0  # messages for topics that are not joined, or from blocked peers
 
     # --- core interface ----------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class GossipCore:
         excess = (
             sum(len(topic.tree.seen) for topic in self._topics.values()) - self._config.broadcast.max_seen
         )
-        while excess > 0:  # take from the topic with the most ids
+        while excess > 0:  # Evict from the topic with the most ids until the total is within the limit.
             largest = max((topic.tree.seen for topic in self._topics.values()), key=len)
             largest.forget_oldest(excess)
             excess = sum(len(t.tree.seen) for t in self._topics.values()) - self._config.broadcast.max_seen

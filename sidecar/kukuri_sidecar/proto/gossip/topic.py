@@ -24,13 +24,14 @@ from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IH
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 Accept = Callable[[TopicId, EndpointId, bytes, float], bool]
-"""``(topic_id, sender, content, now)``: may this message be delivered and forwarded? Called once for each."""
+"""Callback ``(topic_id, sender, content, now)`` that decides if a new message is delivered and forwarded."""
 
 
 class Topic:
     """Gossip state of one topic.
 
-    Routes messages to ``membership`` and ``tree``, and neighbor changes between them.
+    Routes each message to HyParView (``membership``) or PlumTree (``tree``), and tells PlumTree when the
+    neighbors change.
     """
 
     __slots__ = ("counters", "max_content_bytes", "membership", "probe", "tree")
@@ -89,8 +90,11 @@ class Topic:
     def received(
         self, sender: EndpointId, message: GossipMessage, now: float, out: list[GossipEffect]
     ) -> bool:
-        """Handle a message; return True for a membership message, which may leave a connection unused."""
-        # The most frequent type first; a match statement would cost 0.3 µs more.
+        """Handle a message; return True if it was a membership message.
+
+        The caller must then check for connections that are no longer needed.
+        """
+        # Gossip is the most frequent type, so it bypasses the match statement, which costs 0.3 µs more.
         if isinstance(message, Gossip):
             self.tree.gossip(sender, message, now, out)
             if now >= self.probe.note_at and message.id in self.tree.seen:
@@ -123,7 +127,7 @@ class Topic:
         self.tree.forget_promises(peer)
 
     def apply_policy(self, blocked: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
-        """Apply a changed peer policy."""
+        """Disconnect from the blocked peers and forget them."""
         start = len(out)
         self.membership.apply_policy(now, out)
         self._settle(out, start, now)
@@ -153,7 +157,7 @@ class Topic:
             self.probe.on_deadline(now, self.membership, out)
 
     def _settle(self, out: list[GossipEffect], start: int, now: float) -> None:
-        """Pass neighbor changes on to the tree and the probe."""
+        """Report the neighbor changes in ``out[start:]`` to the broadcast tree and the partition probe."""
         for effect in out[start:]:
             if isinstance(effect, NeighborUp):
                 self.tree.neighbor_up(effect.peer, now)

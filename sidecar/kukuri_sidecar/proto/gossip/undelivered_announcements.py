@@ -8,19 +8,21 @@ from math import inf
 
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-MAX_UNKEPT = 2_000  # announcements on record; beyond this the oldest are forgotten without a verdict
-MAX_BRINGERS = 256  # peers whose last delivery is remembered; more than can be connected
-OWN_DELAY_S = 1.0  # a deadline noticed later than this means that our process stalled
+# Limit on tracked announcements; beyond it the oldest are dropped without penalizing their senders.
+MAX_UNKEPT = 2_000
+# The time of the last delivery is kept for this many peers, which is more than can be connected.
+MAX_BRINGERS = 256
+OWN_DELAY_S = 1.0  # If a timer fires this much too late, we assume that our process stalled.
 
 
 class UndeliveredAnnouncements:
-    """Payloads that a peer announced and did not deliver to us.
+    """Tracks payloads that a peer announced but did not deliver.
 
-    They count against the peer only if no other peer delivers them either, and if it delivered no other
-    payload meanwhile: on an overloaded link or machine, announcements overtake payloads. A peer that mixes
-    false announcements with real payloads can do no more harm than the other limits allow.
+    The peer is blamed only if nobody delivers the payload and the peer has sent no other payload since the
+    announcement, because under overload announcements overtake payloads. A peer that mixes false
+    announcements with real payloads escapes this check, but the other limits still apply.
 
-    ``due`` is when ``judge`` must run: ``patience_s`` after the first announcement of a payload.
+    Call ``judge`` at the time ``due``, which is ``patience_s`` after a payload's first announcement.
     """
 
     __slots__ = ("_brought_at", "_patience_s", "_promises", "due")
@@ -37,7 +39,7 @@ class UndeliveredAnnouncements:
 
     @property
     def bringers(self) -> int:
-        """Number of peers that are known to deliver payloads."""
+        """Number of peers whose last delivery time is stored."""
         return len(self._brought_at)
 
     def add(self, peer: EndpointId, message_id: MessageId, heard_at: float) -> None:
@@ -46,14 +48,14 @@ class UndeliveredAnnouncements:
         self._look()
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Record that ``peer`` delivered some payload; unnecessary while ``due`` is infinite."""
+        """Record that ``peer`` delivered a payload. The call may be skipped while ``due`` is ``inf``."""
         self._brought_at.pop(peer, None)
         if len(self._brought_at) >= MAX_BRINGERS:
             del self._brought_at[next(iter(self._brought_at))]
         self._brought_at[peer] = now
 
     def judge(self, seen: Container[bytes], now: float) -> dict[EndpointId, int]:
-        """Return how many non-existent payloads each peer announced, of those due by ``now``."""
+        """Check the announcements that have timed out; return the number of false announcements per peer."""
         liars: dict[EndpointId, int] = {}
         while now >= self.due:
             heard_at, message_id, peer = self._promises.popleft()

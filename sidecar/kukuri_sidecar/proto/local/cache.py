@@ -1,4 +1,4 @@
-"""Bounded cache of the nodes on the local network. A flooding sender evicts its own entries first."""
+"""Bounded cache of the nodes on the local network; a per-address limit keeps one sender from filling it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.local_record import LocalRecord
 
 MAX_PEERS = 64
-MAX_PER_SENDER = 8  # endpoints per IP address, as one machine may run several profiles
+MAX_PER_SENDER = 8  # Limit on endpoints per IP address; one machine may run several sidecars.
 
 
 @dataclass(slots=True)
@@ -33,7 +33,7 @@ class Cache:
         return (entry.record for entry in self._entries.values())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         return {"local_peers": (len(self), MAX_PEERS)}
 
     def get(self, endpoint_id: EndpointId) -> LocalRecord | None:

@@ -1,8 +1,8 @@
-"""The core of local discovery: decides when to query, when to answer and when to stay silent.
+"""The mDNS state machine: decides when to query, when to answer and when to stay silent.
 
-The rules are those of swarm-discovery, except that it queries every 0.7 s for ever. We start like that, then
-double the interval each time, up to 40 s. That is enough because new nodes announce themselves. Rust nodes
-keep querying at their own rate and get answers. Source: swarm-discovery 0.6.6 src/sender.rs, updater.rs.
+It follows the Rust crate swarm-discovery (0.6.6, src/sender.rs and updater.rs), except for the query
+interval. The crate always queries every 0.7 s; we start at 0.7 s and double the interval up to 40 s, which is
+enough because new nodes announce themselves. We still answer Rust nodes at their own query rate.
 """
 
 from __future__ import annotations
@@ -29,15 +29,19 @@ from kukuri_sidecar.wire.local_record import (
     encode_record,
 )
 
-TAU_S = 0.7  # swarm-discovery's ``Discoverer::new_interactive``: a new node is found in this time
-ENOUGH_ANSWERS = 2  # swarm-discovery's cutoff, ceil(tau * phi): after so many answers other nodes stay silent
-ANSWER_DELAY_S = 0.1  # swarm-discovery's RESPONSE_DELAY: answers of ENOUGH_ANSWERS nodes are spread over it
-LEAST_DELAY_S = 0.001  # lets simultaneous questions share one answer
-MAX_EXTRA_DELAYS = 10  # a node that answered waits longer next time, by at most so many delays
-REPEAT_S = 0.25  # repeat an unanswered first question after this; iroh answers within 0.1 s
-WANTED_S = 3.0  # how long our questions keep naming an endpoint that we look for
+TAU_S = 0.7  # Initial query interval, as in ``Discoverer::new_interactive`` of the swarm-discovery crate.
+# Once this many nodes have answered a query, the others stay silent (swarm-discovery's ``ceil(tau * phi)``).
+ENOUGH_ANSWERS = 2
+# Answers are delayed at random so that about ``ENOUGH_ANSWERS`` nodes answer within this time
+# (swarm-discovery's RESPONSE_DELAY).
+ANSWER_DELAY_S = 0.1
+LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
+# So that nodes take turns, a node that answered delays its next answer by up to this many ``ANSWER_DELAY_S``.
+MAX_EXTRA_DELAYS = 10
+REPEAT_S = 0.25  # An unanswered first query is repeated after this time; iroh answers within 0.1 s.
+WANTED_S = 3.0  # After a lookup of an endpoint starts, our queries ask for that endpoint for this long.
 REST_S = 40.0  # the longest query interval, a third of our record's TTL
-MESSAGES_PER_S = 32.0  # from all senders together; messages above this rate are dropped without parsing
+MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess messages are dropped unparsed.
 MESSAGES_BURST = 64.0
 
 
@@ -51,26 +55,27 @@ class MulticastReceived:
 
 @dataclass(frozen=True, slots=True)
 class AnnounceRecord:
-    """Announce this record and answer with it from now on. None: say goodbye and stop answering."""
+    """Announce ``record`` and answer queries with it. None sends an mDNS goodbye and stops answering."""
 
     record: LocalRecord | None
 
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """Query soon, and often at first: an endpoint is wanted, or we are on another network."""
+    """Query soon and reset the query backoff: an endpoint is being looked up or the network changed."""
 
-    wanted: EndpointId | None = None  # a sidecar with this id always answers
+    # The endpoint to look up. If it is a sidecar, it answers even when other nodes have already answered.
+    wanted: EndpointId | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Introduce:
-    """Announce our record without waiting for a question, because a new node may need it."""
+    """Announce our record without waiting for a query, because a new node may need it."""
 
 
 @dataclass(frozen=True, slots=True)
 class SendMulticast:
-    """Multicast this, in the address family of the question; None means both families."""
+    """Multicast ``data`` over IPv6 or IPv4, or over both if ``is_ipv6`` is None."""
 
     data: bytes
     is_ipv6: bool | None = None
@@ -96,19 +101,19 @@ LocalEffect: TypeAlias = SendMulticast | EndpointFound | EndpointGone
 
 @dataclass(slots=True)
 class LocalCounters:
-    """Counters that only grow."""
+    """Cumulative counts of mDNS messages."""
 
-    questions: int = 0  # sent
-    answers: int = 0  # sent
-    received: int = 0  # messages about iroh nodes within the rate limit
+    questions: int = 0  # Queries that we sent.
+    answers: int = 0  # Answers and announcements that we sent.
+    received: int = 0  # Received messages that concern iroh and passed the rate limit.
     undecodable: int = 0
-    dropped: int = 0  # above the rate limit
+    dropped: int = 0  # Received messages that the rate limit dropped.
 
 
 class LocalCore:
-    """The core of local discovery; see ``proto.core.Core``.
+    """The sans-IO state machine of mDNS discovery; implements ``proto.core.Core``.
 
-    Its first deadline is due at once and sends the first query.
+    The first deadline is due immediately, and handling it sends the first query.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -117,15 +122,17 @@ class LocalCore:
         self._own_id = own_id
         self._rng = rng
         self._rate = TokenBucket(MESSAGES_PER_S, MESSAGES_BURST)
-        self._answer: bytes | None = None  # our record
+        self._answer: bytes | None = None  # Our encoded record, with which we answer queries.
         self._pause_s = TAU_S
         self._asked_at = self._told_at = -inf
         self._ask_at = -inf  # when to query, unless another node does so first
         self._repeat_at = inf  # when to repeat the query, unless it is answered
-        self._answer_at = inf  # when to answer the open question
-        self._wanted: dict[EndpointId, float] = {}  # wanted endpoints, and until when
-        self._families: dict[bool | None, None] = {}  # address families in which the open question arrived
-        self._heard: dict[EndpointId, None] = {}  # endpoints that have answered it
+        self._answer_at = inf  # When to answer the pending query; inf if there is none.
+        # Maps each endpoint being looked up to the time at which our queries stop asking for it.
+        self._wanted: dict[EndpointId, float] = {}
+        # Address families in which to answer the pending query: True is IPv6, False IPv4, None both.
+        self._families: dict[bool | None, None] = {}
+        self._heard: dict[EndpointId, None] = {}  # Endpoints that have answered the latest query.
         self._extra_delay_s = 0.0
         self._must_answer = False
 
@@ -175,14 +182,16 @@ class LocalCore:
         if now >= self._ask_at:
             out.append(self._ask(now))
             self._ask_at = inf
-            if self._pause_s == TAU_S:  # the first query after a ``Look``
+            # The first query of a backoff sequence is repeated soon if nobody answers.
+            if self._pause_s == TAU_S:
                 self._repeat_at = now + REPEAT_S
                 self._heard.clear()
             if now >= self._told_at + TAU_S:
                 self._open_question(None, now)
-            else:  # we have just announced our record; another answer would only silence another node
+            else:  # We have just sent our record. Sending it again would only suppress another node's answer.
                 self._close_question(now)
-        while now >= self._expires_at():  # each removal makes the allowed silence shorter
+        # Loop, because the lifetime of records shrinks with the size of the cache.
+        while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
 
@@ -210,7 +219,9 @@ class LocalCore:
         out: list[LocalEffect] = []
         for record in message.records:
             if record.endpoint_id == self._own_id:
-                continue  # our own record: multicast loopback is on for other sidecars on this machine
+                # Skip our own record. It comes back because multicast loopback is on, to reach other sidecars
+                # on this machine.
+                continue
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)
             if self.cache.hear(record, sender, now):
@@ -228,7 +239,7 @@ class LocalCore:
             self.counters.answers += 1
             self._told_at = now
             if self._answer_at < inf:
-                self._close_question(now)  # this was the answer
+                self._close_question(now)  # This announcement also answers the pending query.
             return [SendMulticast(self._answer)]
         return [SendMulticast(encode_goodbye(self._own_id))] if had_one else []
 
@@ -240,9 +251,9 @@ class LocalCore:
         return SendMulticast(encode_question(self._wanted, salt))
 
     def _open_question(self, is_ipv6: bool | None, now: float) -> None:
-        """Schedule an answer, which is cancelled if enough other nodes answer first.
+        """Schedule an answer to a query; it is cancelled if enough other nodes answer first.
 
-        Further questions until then count as the same one.
+        Queries that arrive in the meantime share this answer.
         """
         self._families[is_ipv6] = None
         if self._answer_at == inf:
@@ -261,7 +272,7 @@ class LocalCore:
         return self._extra_delay_s + self._rng.random() * ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS
 
     def _close_question(self, now: float) -> None:
-        """Schedule our own query, in case no other node asks first."""
+        """Clear the pending answer and schedule our next query, with exponential backoff."""
         self._answer_at = inf
         self._families.clear()
         self._must_answer = False
@@ -270,7 +281,10 @@ class LocalCore:
         self._pause_s = min(REST_S, 2 * self._pause_s)
 
     def _life_s(self) -> float:
-        """Return how long an endpoint may be silent: three rounds in which it should have answered."""
+        """Return the lifetime of a cached record: three times the expected gap between a node's answers.
+
+        The lifetime is at least ``TTL_S``.
+        """
         return max(TTL_S, 3 * REST_S * (len(self.cache) + 1) / ENOUGH_ANSWERS)
 
     def _expires_at(self) -> float:
