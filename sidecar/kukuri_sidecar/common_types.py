@@ -13,8 +13,9 @@ from msgspec import Meta, Struct
 
 API_VERSION = 1
 PAGE_LIMIT = 64
-MAX_PEER_TEXT_CHARS = 4096  # the length of the longest ticket; nothing longer reaches the parser
-MAX_TIMEOUT_MS = 300_000  # of one call
+# The longest valid ticket has this length; longer text is rejected before it is parsed.
+MAX_PEER_TEXT_CHARS = 4096
+MAX_TIMEOUT_MS = 300_000  # the longest timeout that an RPC request may ask for
 
 EndpointIdHex = Annotated[
     str,
@@ -128,7 +129,7 @@ LogLevel = Literal["debug", "info", "warning", "error"]
 
 
 class Params(Struct, forbid_unknown_fields=True):
-    """Base of all params: passed by name, unknown ones are errors."""
+    """Base of all params structs. Params are passed by name, and an unknown name is an error."""
 
 
 class Result(Struct):

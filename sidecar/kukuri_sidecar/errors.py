@@ -18,11 +18,13 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 
 class DecodeError(ValueError):
-    """Bytes that are not a valid ``codec`` value; ``offset`` is where decoding failed."""
+    """Raised when bytes are not valid in the format named ``codec``; decoding failed at ``offset``."""
 
     args: tuple[str, int, str]
 
-    if TYPE_CHECKING:  # the inherited constructor is twice as fast, which counts when a peer floods us
+    # The constructor is declared only for mypy. The inherited constructor is twice as fast as one written in
+    # Python, which matters when a peer floods us with invalid data.
+    if TYPE_CHECKING:
 
         def __init__(self, codec: str, offset: int, reason: str) -> None: ...
 
@@ -45,12 +47,12 @@ class DecodeError(ValueError):
         return self.args[2]
 
     def named(self, codec: str) -> DecodeError:
-        """Return the same error under the name of the enclosing codec."""
+        """Return a copy of this error that names ``codec``, the outer format being decoded."""
         return DecodeError(codec, *self.args[1:])
 
 
 class LocalProtocolError(AssertionError):
-    """A protocol core was used incorrectly. This is a bug in the sidecar and ends the node."""
+    """Our own code misused a protocol state machine. This is a bug, and it stops the node."""
 
 
 class SidecarError(Exception):

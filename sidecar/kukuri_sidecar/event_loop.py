@@ -9,16 +9,17 @@ import time
 
 
 def make_runner() -> asyncio.Runner:
-    """Return a runner for our event loop."""
-    with contextlib.suppress(ImportError):  # not in frozen builds
+    """Return an asyncio runner, which uses uvloop where that is available."""
+    with contextlib.suppress(ImportError):  # frozen builds do not include sniffio
         import sniffio
 
-        sniffio.thread_local.name = "asyncio"  # for anyio, which in callbacks has no task to detect it by
+        # anyio detects asyncio by the current task, which fails in plain callbacks, so name it explicitly.
+        sniffio.thread_local.name = "asyncio"
     if sys.platform == "win32":
         return asyncio.Runner(loop_factory=_WindowsLoop)
     try:
         import uvloop
-    except ImportError:  # PyPy
+    except ImportError:  # uvloop is not available on PyPy
         return asyncio.Runner()
     return asyncio.Runner(loop_factory=uvloop.new_event_loop)
 
@@ -26,9 +27,10 @@ def make_runner() -> asyncio.Runner:
 if sys.platform == "win32":
 
     class _WindowsLoop(asyncio.SelectorEventLoop):
-        """Selector loop for Windows, which calls UDP readers directly; the proactor would wake a thread.
+        """Selector event loop for Windows; the default proactor loop needs a thread to watch UDP sockets.
 
-        Its clock has a resolution of microseconds; ``time.monotonic`` advances by 16 ms before Python 3.13.
+        It uses ``perf_counter`` as its clock, because ``time.monotonic`` advances in steps of 16 ms before
+        Python 3.13.
         """
 
         def __init__(self) -> None:

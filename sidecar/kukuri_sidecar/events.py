@@ -39,7 +39,7 @@ class EventHeader(Struct):
 
 
 class Event(Struct, tag_field="type"):
-    """Base of all events; the tag is the member `type`."""
+    """Base of all events. In JSON, the field `type` says which event it is."""
 
 
 Emit = Callable[[Event], None]

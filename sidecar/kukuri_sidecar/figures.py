@@ -11,22 +11,22 @@ from msgspec import Meta, Struct
 
 
 def counter(text: str) -> Meta:
-    """Describe a number that only grows while the process lives."""
+    """Return the field metadata of a counter: a metric that only grows while the process runs."""
     return Meta(description=text, extra={"type": "counter"})
 
 
 def gauge(text: str) -> Meta:
-    """Describe a current value."""
+    """Return the field metadata of a gauge: a metric that can rise and fall."""
     return Meta(description=text, extra={"type": "gauge"})
 
 
 def alias(text: str) -> Meta:
-    """Describe a metric that repeats another one under a second name."""
+    """Return the field metadata of a metric that duplicates another metric under a second name."""
     return Meta(description=text)
 
 
 def by(label: str, text: str) -> Meta:
-    """Describe metrics of one kind that differ in their ``label``."""
+    """Return the field metadata of a dict of metrics, whose keys become the Prometheus label ``label``."""
     return Meta(description=text, extra={"label": label})
 
 

@@ -1,4 +1,4 @@
-"""Skips what libraries import for functions that we never call; saves 150 ms at each start and 8 MiB."""
+"""Stops libraries from importing modules that we never use, which saves 150 ms per start and 8 MiB."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from types import ModuleType
 
 @contextmanager
 def left_out(modules: Mapping[str, Mapping[str, object]]) -> Iterator[None]:
-    """Replace ``modules`` within the block by modules that contain only the given names.
+    """Within the block, make imports of ``modules`` (module name -> attributes) return stub modules.
 
-    Modules that are already loaded are not replaced, and later imports get the real ones.
+    Modules that are already loaded are not replaced. Imports after the block get the real modules.
     """
     empty = {name: ModuleType(name) for name in modules if name not in sys.modules}
     for name, module in empty.items():

@@ -1,6 +1,6 @@
-"""Identity rotation: the state that a node hands over to its successor with another key.
+"""Identity rotation: replaces the running node by a node with a new key and the same state.
 
-Other peers see one endpoint leave and an unknown one join.
+Other peers see the old endpoint id leave and a new endpoint id join.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 
 def require_own_key(node: Node) -> None:
-    """Raise HostIdentity if the host supplied the key, because only the host can change it then."""
+    """Raise HostIdentity if the host application supplied the key, which we then must not rotate."""
     if node.opened.identity == "host":
         raise HostIdentity("the host gave the key: start a new process with another one")
 
@@ -33,7 +33,8 @@ async def find_key(pow_bits: int) -> SecretKey:
     """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work; may be cancelled."""
     search = identity.KeySearch(pow_bits)
     if not pow_bits:
-        return search.run()  # without a thread: the next request must already meet the new node
+        # Do not wait for a thread here: the next RPC request could then still reach the old node.
+        return search.run()
     try:
         return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
     finally:
@@ -43,8 +44,9 @@ async def find_key(pow_bits: int) -> SecretKey:
 async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> Node:
     """Shut the node down and return its successor with another identity; the caller has to ``run`` it.
 
-    The successor keeps topics, opinions, known addresses, providers and configuration. Raises HostIdentity,
-    and StorageError when the new key cannot be written; nothing has changed then.
+    The successor keeps topics, per-peer settings, known addresses, providers and configuration. Raises
+    HostIdentity if the application supplied the key, and StorageError if the new key cannot be written; in
+    both cases the old node keeps running.
     """
     require_own_key(node)
     async with node.live_config.lock:
@@ -52,7 +54,7 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
         state = _state_before_shutdown(node, secret)
         await node.shutdown(deadline_s)
     successor = Node(_with_known_peers(state, node.peers), node.context.emit)
-    node.profile = None  # the successor closes it
+    node.profile = None  # the successor now owns the profile and will close it
     successor.providers.adopt(node.providers)
     return successor
 
@@ -69,7 +71,8 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
         transient_topics=frozenset(topic.topic_id for topic in remembered) - kept,
         wanted=peers.wanted_by_host,
         kept=tuple(peers.kept),
-        dht={  # the same DHT nodes with a new own id: other nodes could recognise the old one
+        # Keep the routing tables, but change our DHT node id, which would link the two identities.
+        dht={
             is_v6: replace(one, node_id=DhtNodeId(os.urandom(DHT_ID_BYTES)))
             for is_v6, one in dht.saved().items()
         },

@@ -1,4 +1,4 @@
-"""Live configuration change: first everything that can fail, then an update of every service."""
+"""Changes the configuration at run time. Steps that can fail run before any service is updated."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext
 
 @dataclass(frozen=True, slots=True)
 class Configured:
-    """Dotted fields that ``configure`` changed, and whether the profile stores them."""
+    """Result of a configuration change: changed fields (such as ``dht.mode``) and whether it was saved."""
 
     changed: tuple[str, ...]
     is_persisted: bool
@@ -57,7 +57,7 @@ class LiveConfig:
             return Configured(change.changed, is_persisted)
 
     async def change_port(self) -> None:
-        """Switch to new ports where port 0 is configured. Raises InvalidConfig if none can be bound."""
+        """Rebind the sockets configured with port 0 to new ports. Raises InvalidConfig if that fails."""
         async with self.lock:
             self._update_services(self._bind(self._settings.config, anew=True))
 

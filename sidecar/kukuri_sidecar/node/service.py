@@ -1,4 +1,4 @@
-"""What a service of the node is, and what all services share."""
+"""The base class of the node's services, and the context object that they share."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.keys import SecretKey
 
 Fill = Mapping[str, tuple[int, int]]
-"""Name of a bound -> (used, limit)."""
+"""Usage of resource limits: name of the limit -> (current usage, maximum)."""
 
 
 class NetworkChange(Flag):
-    """What is different about our place in the network."""
+    """Kinds of change in the node's connectivity that services are notified of."""
 
-    MOVED = auto()  # other interfaces or another default route, or the machine has slept
+    MOVED = auto()  # the interfaces or the default route changed, or the machine woke from sleep
     INTERFACE_LOST = auto()  # an address that connections may have used is gone
-    ADDRESSES = auto()  # peers have to dial us at other addresses
+    ADDRESSES = auto()  # the addresses at which peers can dial us changed
     HOME_RELAY = auto()
     REBOUND = auto()  # our sockets were replaced
     UDP_RETURNED = auto()  # UDP was blocked and works again
-    DHT_RESTARTED = auto()  # the DHT was switched on or off or joined anew, which ended its lookups
-    DHT_REPLACED = auto()  # other bootstrap nodes: this DHT has none of our records
+    DHT_RESTARTED = auto()  # the DHT was enabled, disabled or rejoined; its lookups were cancelled
+    DHT_REPLACED = auto()  # new bootstrap nodes put us into a different DHT, which lacks our records
 
 
 class Service:
@@ -42,20 +42,23 @@ class Service:
         task_status.started()
 
     async def stop(self, deadline: float) -> None:
-        """Finish by the monotonic ``deadline``, before ``run`` is cancelled; also after a failed start."""
+        """Shut down gracefully by ``deadline`` (monotonic seconds).
+
+        Called before ``run`` is cancelled, and also when the node failed to start.
+        """
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration, which is valid and cannot be refused."""
+        """Apply a changed configuration. It is already validated, so this must not fail."""
 
     def network_changed(self, change: NetworkChange) -> None:
         """React to a change of the network."""
 
     def fill(self) -> Fill:
-        """Return how full the service's bounds are, for ``metrics.get``."""
+        """Return the current usage and the maximum of each of the service's limits, for ``metrics.get``."""
         return {}
 
     def observable(self) -> Sequence[str]:
-        """Return in sentences what the service lets others observe, for ``privacy.describe``."""
+        """Return English sentences on what this service reveals to others, for ``privacy.describe``."""
         return ()
 
 
@@ -64,7 +67,7 @@ _ServiceT = TypeVar("_ServiceT", bound=Service)
 
 
 class Signal(Generic[_P]):
-    """A callback to which services that are built later can listen."""
+    """A callable that forwards each call to its listeners, which can be added at any time."""
 
     def __init__(self) -> None:
         self._listeners: list[Callable[_P, None]] = []
@@ -81,7 +84,7 @@ class Signal(Generic[_P]):
 
 @dataclass(eq=False, slots=True)
 class NodeContext:
-    """What every service may use, and the list of services in the order of their start."""
+    """The objects that all services share, and the list of services in start order."""
 
     secret: SecretKey
     config: Config
@@ -90,7 +93,8 @@ class NodeContext:
     wall_ms: WallMs
     timer_queue: TimerQueue = field(default_factory=TimerQueue)
     services: list[Service] = field(default_factory=list)
-    check_addresses: Signal[[]] = field(default_factory=Signal)  # our addresses or relay may have changed
+    # Services call this signal when our addresses or our home relay may have changed.
+    check_addresses: Signal[[]] = field(default_factory=Signal)
 
     def add(self, service: _ServiceT) -> _ServiceT:
         """Append a service to the list and return it."""
@@ -104,6 +108,6 @@ class NodeContext:
             service.configure(config)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Tell every service of a change."""
+        """Notify every service of a network change."""
         for service in self.services:
             service.network_changed(change)

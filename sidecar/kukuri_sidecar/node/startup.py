@@ -1,4 +1,4 @@
-"""Startup state of a node: options and profile turned into settings, identity and remembered data."""
+"""Builds a node's startup state (settings, identity, saved data) from its options and profile folder."""
 
 from __future__ import annotations
 
@@ -20,7 +20,11 @@ from kukuri_sidecar.node.storage.profile import Profile
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
-    """Options of ``initialize``: ``config`` is a raw configuration layer, ``bundle`` a file's content."""
+    """Options for starting a node.
+
+    ``config`` holds the application's configuration values, not yet validated. ``bundle`` is the content of
+    the ``--config`` file.
+    """
 
     data_dir: Path | None = None  # None: the platform's default directory
     ephemeral: bool = False
@@ -45,7 +49,8 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     records = memory.records() if memory else []
     opinions = memory.opinions() if memory else []
     bans = memory.bans() if memory else []
-    keeps_dht = files and config.dht.persist_table  # also while the DHT is off: it may be enabled later
+    # Load the saved routing table even if the DHT is disabled, because it may be enabled later.
+    keeps_dht = files and config.dht.persist_table
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
     warnings += files.warnings if files else []
     most = config.limits.topics

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class Online(StrEnum):
-    """How far our packets are known to get."""
+    """Observed connectivity: no network, only the local network, or the internet."""
 
     OFFLINE = "offline"
     LOCAL_ONLY = "local_only"
@@ -26,9 +26,9 @@ class TopicState(StrEnum):
     """State of a topic that the host has joined."""
 
     JOINING = "joining"  # the first join attempt is running
-    JOINED = "joined"  # at least one neighbour
-    ISOLATED = "isolated"  # no neighbour; join attempts continue
-    PAUSED = "paused"  # left, but kept for a later join
+    JOINED = "joined"  # we have at least one gossip neighbour
+    ISOLATED = "isolated"  # we have no gossip neighbour and keep trying to join
+    PAUSED = "paused"  # we left the topic but keep its settings for a later join
     LEFT = "left"
 
 
@@ -42,7 +42,7 @@ class PeerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LocalFacts:
-    """Local discovery: the number of links and of received messages, our own included."""
+    """Status of LAN discovery: counts of multicast links and of received messages (including our own)."""
 
     links: int
     heard: int

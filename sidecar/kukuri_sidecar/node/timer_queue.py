@@ -13,7 +13,7 @@ from kukuri_sidecar.proto.core import Timers
 
 
 class TimerQueue:
-    """Timers by key, in monotonic seconds; ``run`` calls their actions in order, on the event loop."""
+    """One timer per key, due at a monotonic time. ``run`` calls the timers' actions in deadline order."""
 
     def __init__(self) -> None:
         self._timers: Timers[Hashable] = Timers()
@@ -21,7 +21,7 @@ class TimerQueue:
         self._alarm = MovableTimer()
 
     def set(self, key: Hashable, at: float, action: Callable[[float], None]) -> None:
-        """Call ``action(now)`` at ``at``, replacing an earlier timer of ``key``; ``inf`` cancels it."""
+        """Schedule ``action(now)`` for time ``at``, replacing any timer of ``key``; ``inf`` only cancels."""
         if at == inf:
             self.cancel(key)
             return
@@ -36,12 +36,13 @@ class TimerQueue:
         self._alarm.move(self._timers.deadline())
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Serve the timers until cancelled."""
+        """Fire timers as they become due, until cancelled."""
         task_status.started()
         await self._alarm.serve(self._timers.deadline, self._keep)
 
     def _keep(self, now: float) -> None:
-        for _ in range(len(self._timers)):  # a timer that an action sets to now waits for the next pass
+        # The loop is bounded, so that an action that keeps rescheduling itself cannot block the event loop.
+        for _ in range(len(self._timers)):
             if (key := self._timers.pop_due(now)) is None:
                 break
             self._actions.pop(key)(now)

@@ -1,4 +1,4 @@
-"""What a method is given: the request in progress, and the interface of the process that serves it."""
+"""The context passed to each RPC method: the current request and the server's interface."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class Call(Struct):
         self._after += (action,)
 
     def answered(self) -> None:
-        """Run the actions; the dispatcher calls this exactly once."""
+        """Run the actions registered with ``after_answer``. The dispatcher calls this exactly once."""
         actions, self._after = self._after, ()
         for action in actions:
             action()

@@ -15,7 +15,7 @@ def claim() -> tuple[int, int]:
     """
     try:
         os.fstat(2)
-    except OSError:  # started without stderr
+    except OSError:  # the process was started with stderr closed
         _move(os.open(os.devnull, os.O_WRONLY), 2)
     stdin_fd, stdout_fd = _private(0), _private(1)
     _move(os.open(os.devnull, os.O_RDONLY), 0)

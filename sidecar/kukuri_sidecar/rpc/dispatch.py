@@ -1,9 +1,9 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-Only this module uses jsonrpcserver. The library alone fails 7 of our 22 conformance cases and takes 83 ms to
-import, so it only calls the methods that wait, in ``_through_library``, where it can be replaced; early and
-plain methods are answered as soon as they are read. This module uses asyncio instead of anyio because the
-library does, and because the first answer is sent before anyio is imported.
+Only this module uses jsonrpcserver. On its own, that library fails 7 of our 22 conformance cases, and it
+takes 83 ms to import. It is therefore confined to ``_through_library``, which runs async and queued requests;
+other requests call their method directly. This module uses asyncio instead of anyio because jsonrpcserver
+does, and because the first response is sent before anyio is imported.
 """
 
 from __future__ import annotations
@@ -38,9 +38,12 @@ from kukuri_sidecar.rpc.registry import Params
 MAX_BATCH = 50
 MAX_EXECUTING = 32
 MAX_WAITING = 256
-MAX_HELD_BYTES = 8 << 20  # 288 requests of 1 MiB would take 300 MB; above this limit stdin is not read
+# Reading from stdin pauses when pending requests reach this total size. Without this limit, 288 executing and
+# waiting requests of 1 MiB each would take 300 MB.
+MAX_HELD_BYTES = 8 << 20
 
-_CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}  # of LSP and of MCP
+# Maps the cancel notifications of LSP and MCP to the param that holds the request id.
+_CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}
 
 _log = logging.getLogger(__name__)
 
@@ -50,25 +53,25 @@ class Handler(Protocol):
 
     @property
     def early(self) -> bool:
-        """Return whether it is served in every state, immediately and without the library."""
+        """Whether the method works before ``initialize`` and bypasses the request queue and jsonrpcserver."""
         ...
 
     @property
     def is_plain(self) -> bool:
-        """Return whether the call returns the result itself, never an awaitable."""
+        """Whether the method is synchronous: it returns its result, never an awaitable."""
         ...
 
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
-        """Execute one request. A SidecarError is an answer, any other exception a bug."""
+        """Execute one request. A SidecarError becomes the error response; any other exception is a bug."""
         ...
 
 
 class Dispatcher:
-    """Turns frames into answers.
+    """Executes incoming JSON-RPC frames and sends the responses.
 
-    ``send`` writes an answer. ``wake`` is called when a pending request has ended and there may be room for
-    more. ``may_start`` returns whether more answers may be produced. ``refuse`` returns the error for a
-    method that is not available at present. ``on_error`` is called with the method name and the error of each
+    ``send`` writes a response. ``wake`` is called when a pending request ends, so that reading can resume.
+    ``may_start`` returns whether another request may start now. ``refuse`` returns an error if a method is
+    currently unavailable, otherwise None. ``on_error`` is called with the method name and the error of each
     failed request.
     """
 
@@ -90,7 +93,7 @@ class Dispatcher:
         self._may_start = may_start
         self._refuse = refuse
         self._on_error = on_error
-        self._requests: set[_Request] = set()  # executing and waiting ones
+        self._requests: set[_Request] = set()  # all requests that are executing or waiting to start
         self._by_id: dict[tuple[type, Id], _Request] = {}
         self._waiting: deque[_Request] = deque()
         self._executing = 0
@@ -119,7 +122,7 @@ class Dispatcher:
         await self._idle.wait()
 
     def receive(self, frame: Frame) -> None:
-        """Process one frame. Answers that need no waiting are sent before this returns."""
+        """Process one frame. Requests that complete synchronously are answered before this returns."""
         try:
             message = parse(frame)
         except ParseError as exc:
@@ -136,9 +139,10 @@ class Dispatcher:
             self._send(self._failure(None, InvalidRequest(reason, reason=reason)))
 
     def pump(self) -> None:
-        """Start waiting requests; to be called when more answers may be produced."""
+        """Start as many waiting requests as the limits allow. Call it when ``may_start`` may have changed."""
         if self._is_pumping or not self._waiting:
-            return  # a refused request ends inside the loop below, which must not recurse 256 levels deep
+            # Refusing a request in the loop below calls pump() again, which could recurse 256 levels deep.
+            return
         self._is_pumping = True
         while self._waiting and self._executing < MAX_EXECUTING and self._may_start():
             self._start(self._waiting.popleft())
@@ -150,12 +154,12 @@ class Dispatcher:
             if request.call is not but:
                 self._cancel(request)
 
-    # --- From message to request
+    # --- Validating and admitting incoming messages
 
     def _one(self, message: object, reply: _Reply, size: int) -> None:
         kind = classify(message)
         if kind == "answer":
-            return reply(None, ())  # the sidecar sends no requests that could be answered
+            return reply(None, ())  # ignore responses, because the sidecar never sends requests
         if kind == "invalid" or not isinstance(message, dict):
             reason = "not a JSON-RPC 2.0 request"
             return reply(self._failure(id_of(message), InvalidRequest(reason, reason=reason)), ())
@@ -181,7 +185,7 @@ class Dispatcher:
             return self._admit(_Request(name, handler, params, call, reply, size))
         try:
             outcome = handler(call, params)
-        except Exception as exc:  # the RPC boundary
+        except Exception as exc:  # every exception of a method must become an error response
             return self._answer(name, call, reply, _as_error(exc, name))
         if isinstance(outcome, Raw):
             return self._answer(name, call, reply, outcome)
@@ -190,7 +194,7 @@ class Dispatcher:
         self._run(request, _await_early(request, outcome))
 
     def _is_next(self) -> bool:
-        """Return whether all earlier requests have begun: only then a call without a task keeps the order."""
+        """Return whether a new request can run inline now without overtaking an earlier request."""
         return self._may_start() and (not self._requests or all(one.has_begun for one in self._requests))
 
     def _admit(self, request: _Request) -> None:
@@ -205,7 +209,7 @@ class Dispatcher:
             error = LimitReached(message, limit="requests_waiting", max=MAX_WAITING, retry_at_ms=None)
             self._answer(request.name, request.call, request.reply, error)
 
-    # --- From request to answer
+    # --- Running requests and sending their responses
 
     def _track(self, request: _Request) -> None:
         """Register a request that is not answered at once; ``_finish`` removes it."""
@@ -216,7 +220,8 @@ class Dispatcher:
             self._by_id[request.key] = request
 
     def _start(self, request: _Request) -> None:
-        error = self._refuse(request.handler)  # again, as the state may have changed while it waited
+        # Check again, because the server's state may have changed while the request was queued.
+        error = self._refuse(request.handler)
         if error is not None:
             return self._finish(request, error)
         self._executing += 1
@@ -229,7 +234,8 @@ class Dispatcher:
         request.task = task
 
     def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        if task.cancelled():  # possibly before its first step, so that no code inside could answer
+        # Cancellation is answered here, because a task can be cancelled before its coroutine starts.
+        if task.cancelled():
             return self._finish(request, Cancelled("request was cancelled"))
         exc = task.exception()
         self._finish(request, task.result() if exc is None else _as_error(exc, request.name))
@@ -279,7 +285,7 @@ class Dispatcher:
 
 
 class _Reply(Protocol):
-    """Takes the answer of a request, or None, and the calls that it completes."""
+    """Callback that receives an encoded response (None if there is none) and the calls that it answers."""
 
     def __call__(self, body: bytes | None, calls: Sequence[Call], /) -> None: ...
 
@@ -290,15 +296,17 @@ def _unheard(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
 
 
 def _key(call: Call) -> tuple[type, Id] | None:
-    """Return the key of a request: 1 and 1.0 are equal in Python but different in JSON; null has no key."""
+    """Return a dict key for the request id (None for null). It includes the type to tell 1 from 1.0."""
     return None if call.request_id is None else (type(call.request_id), call.request_id)
 
 
 class _Request:
     """One request or notification that is not answered at once."""
 
-    task: asyncio.Task[Any] | None = None  # Any: our task, later the library's
-    has_begun = False  # the method was called, and has run until its first wait
+    # The task to cancel: at first our own, later the task in which jsonrpcserver runs the method. The two
+    # have different result types, hence Any.
+    task: asyncio.Task[Any] | None = None
+    has_begun = False  # True once the method's code has started to run
     is_executing = False
 
     def __init__(
@@ -353,28 +361,29 @@ async def _await_early(request: _Request, outcome: Awaitable[Raw]) -> Raw | Side
     request.has_begun = True
     try:
         return _encoded(await outcome, request.name)
-    except Exception as exc:  # the RPC boundary
+    except Exception as exc:  # every exception of a method must become an error response
         return _as_error(exc, request.name)
 
 
 async def _through_library(request: _Request) -> Raw | SidecarError:
-    """Call the method by jsonrpcserver, which passes our params, result and error on unchanged."""
+    """Call the method through jsonrpcserver, and return the encoded result or the error."""
     library = load_library()
 
-    async def method(call: Call, /, *args: object, **kwargs: object) -> Any:  # Any: the library's Result
-        # The library runs this as a separate task. Cancelling that task, not the one around it, leaves the
-        # decision to the method: it may still finish, or report outcome_unknown.
+    # The return type is Any because it is the Result of jsonrpcserver, which is imported lazily.
+    async def method(call: Call, /, *args: object, **kwargs: object) -> Any:
+        # jsonrpcserver runs this function in a task of its own. We cancel that inner task, so that the method
+        # can catch the cancellation and still finish, or report outcome_unknown.
         request.task = asyncio.current_task()
         request.has_begun = True
         try:
             outcome = request.handler(call, list(args) if args else kwargs)
             result = _encoded(await outcome if inspect.isawaitable(outcome) else outcome, request.name)
-        except Exception as exc:  # the RPC boundary
+        except Exception as exc:  # every exception of a method must become an error response
             error = _as_error(exc, request.name)
             return library.Error(error.code, error.message, error)
         return library.Success(result)
 
-    method.__signature__ = _ANY_PARAMS  # type: ignore[attr-defined]  # known to inspect, not to mypy
+    method.__signature__ = _ANY_PARAMS  # type: ignore[attr-defined]  # inspect.signature reads this
     response = await library.async_dispatch_to_serializable(
         {"jsonrpc": "2.0", "method": request.name, "params": request.params, "id": 0},
         methods={request.name: method},
@@ -390,7 +399,8 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
     return outcome
 
 
-# The library asks for a method's signature at every call; computing it takes a seventh of a publish's time.
+# jsonrpcserver inspects the method's signature on every call. Precomputing the signature saves a seventh of
+# the time of a `topic.publish` request.
 _ANY_PARAMS = inspect.signature(lambda call, /, *args, **kwargs: None)
 
 
@@ -400,12 +410,12 @@ def _encoded(result: object, name: str) -> Raw:
     return result
 
 
-def _unchanged(value: Any) -> Any:  # Any: the library's own signature
+def _unchanged(value: Any) -> Any:  # uses Any to match the hook signatures of jsonrpcserver
     return value
 
 
 def _as_error(exc: BaseException, name: str) -> SidecarError:
-    """Convert an exception for the answer; unknown ones are logged, and their text is not sent."""
+    """Convert an exception to an RPC error. The text of an unexpected exception goes only to the log."""
     if isinstance(exc, SidecarError):
         return exc
     error_id = os.urandom(4).hex()

@@ -12,16 +12,20 @@ from struct import Struct
 from typing import NamedTuple
 
 PIECE_BYTES = 1 << 16
-_HEAD = Struct("=QQQQ")  # seq, counts, bytes, length of the tail
+# The header of a packed event holds the PastEvent values seq, counts, bytes and len(tail).
+_HEAD = Struct("=QQQQ")
 
 
 class PastEvent(NamedTuple):
-    """A sent event. ``counts`` is 1, or for a ``lagged`` event the number of events that it replaces."""
+    """An event that was already sent; ``tail`` is its JSON after the ``seq`` field.
+
+    ``counts`` is normally 1. For a ``lagged`` event, it is the number of dropped events that it reports.
+    """
 
     seq: int
     counts: int
     tail: bytes
-    bytes: int  # 0 for a `lagged`, which has no size while it is queued either
+    bytes: int  # the size that counts towards the queue's byte limit; 0 for a `lagged` event
 
 
 class EventHistory:
@@ -30,7 +34,7 @@ class EventHistory:
     __slots__ = ("_count", "_pieces", "bytes")
 
     def __init__(self, told: Iterable[PastEvent] = ()) -> None:
-        self._pieces: deque[bytearray] = deque()  # none is empty
+        self._pieces: deque[bytearray] = deque()  # buffers of packed events; each holds at least one
         self._count = 0
         self.bytes = 0
         for one in told:
@@ -62,7 +66,8 @@ class EventHistory:
         """Drop the oldest event; return its size."""
         piece = self._pieces[0]
         _, _, size, length = _HEAD.unpack_from(piece)
-        del piece[: _HEAD.size + length]  # usually moves no data, as a bytearray only advances its start
+        # This is cheap: deleting from the front of a bytearray usually just advances its start offset.
+        del piece[: _HEAD.size + length]
         if not piece:
             self._pieces.popleft()
         self._count -= 1

@@ -1,12 +1,14 @@
-"""Event subscriptions: filters, numbers and queues events, and accounts for every loss. No I/O, no clock.
+"""Event subscriptions: filtering, numbering and queueing of events. No I/O, no clock.
 
-``seq`` numbers the events that pass the filter. In a full ring, the oldest events of the busiest topic are
-replaced by one ``lagged`` event, which takes the first lost ``seq``. Hence always: events received other than
-``lagged`` + sum of ``missed`` = last ``seq``. State events are merged before they get a number: at most one
-per second and object is sent, the latest one.
+Each subscription numbers its events with ``seq``. When its queue is full, the oldest events of the busiest
+topic are dropped. One ``lagged`` event replaces them: it has the first dropped ``seq`` and counts them in
+``missed``. So the number of delivered ordinary events plus the sum of ``missed`` equals the last ``seq``.
 
-Sent events stay in the ring while there is room, so that an application whose page was reloaded can resume
-after any ``seq``. Then, from there on, ``after_seq`` + events + sum of ``missed`` = last ``seq``.
+State events are throttled before they are numbered: for each node, peer or topic, only the latest state is
+sent, at most once per second.
+
+Sent events are kept while there is room, so that an application can resume from ``after_seq``, for instance
+after a page reload. The sum above then counts from ``after_seq``.
 """
 
 from __future__ import annotations
@@ -22,12 +24,15 @@ from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscripti
 from kukuri_sidecar.rpc.event_history import EventHistory, PastEvent
 
 MAX_SUBSCRIPTIONS = 8
-MAX_EVENTS = 4096  # per subscription, including sent events that are kept
-MAX_BYTES = 8 << 20  # of all subscriptions together, also including sent events
-MAX_TOPICS = 256  # counted separately in one ring (limits.topics is 64); further ones count as no topic
-MERGE_S = 1.0  # minimum interval between state events of one object
-MAX_STATES = 4096  # objects whose last state event is remembered; events of others are not merged
-MAX_MISSED_TOPICS = 1024  # topics whose losses `topic.list` can report
+MAX_EVENTS = 4096  # maximum number of events per subscription, including sent events kept for replay
+MAX_BYTES = 8 << 20  # maximum size of the events of all subscriptions, including those kept for replay
+# A subscription tracks dropped events separately for this many topics (limits.topics defaults to 64). Events
+# of further topics are tracked as if they had no topic.
+MAX_TOPICS = 256
+MERGE_S = 1.0  # minimum interval between two state events about the same node, peer or topic
+# State events are throttled for at most this many peers and topics; any further ones are sent unthrottled.
+MAX_STATES = 4096
+MAX_MISSED_TOPICS = 1024  # maximum number of topics whose dropped events are counted for `topic.list`
 
 _HEADER = b'{"jsonrpc":"2.0","method":"event","params":{"subscription":%d,"seq":%d,%b'
 _HEADER_BYTES = len(_HEADER) + 8  # approximate size that the header adds to a queued event
@@ -44,17 +49,21 @@ _encoder = msgspec.json.Encoder()
 
 
 class Feed:
-    """All subscriptions. ``now`` is monotonic seconds; ``wake`` is called when ``take`` has an event."""
+    """Queues events for all subscriptions, and calls ``wake`` when an event is ready to be sent.
+
+    Every ``now`` argument is in monotonic seconds.
+    """
 
     def __init__(self, wake: Callable[[], None]) -> None:
         self._wake = wake
         self._subscriptions: dict[int, _Subscription] = {}
         self._last_number = 0
         self._turn = 0
-        self._states: dict[tuple[str, str], _State] = {}  # ordered by free_at
+        # Throttling state by (event type, peer or topic id). The entry that expires first comes first.
+        self._states: dict[tuple[str, str], _State] = {}
         self._held = 0
         self._missed: dict[str, int] = {}
-        self.taken = 0  # events taken, without ``lagged``
+        self.taken = 0  # number of events that ``take`` has returned, not counting ``lagged`` events
         self.lost = 0
 
     @property
@@ -64,7 +73,7 @@ class Feed:
 
     @property
     def queued_bytes(self) -> int:
-        """Total size of the events that wait in all rings."""
+        """Total size of the unsent events of all subscriptions."""
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
@@ -81,9 +90,10 @@ class Feed:
         return self._last_number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
-        """Send everything after ``after_seq`` again once released, with one ``lagged`` for what is gone.
+        """Queue the events after ``after_seq`` for replay, which starts when ``release`` is called.
 
-        Raises UnknownSubscription, and InvalidParams for a seq that was not reached yet.
+        One ``lagged`` event reports the events that are no longer stored. Raises UnknownSubscription, or
+        InvalidParams if ``after_seq`` is greater than the last seq.
         """
         subscription = self._require(number)
         if after_seq > subscription.last_seq:
@@ -93,14 +103,14 @@ class Feed:
         subscription.resume(after_seq, ts_ms)
 
     def release(self, number: int) -> None:
-        """Start to deliver events; to be called when the answer to the subscriber is queued."""
+        """Start delivering a subscription's events. Call it once the subscribe response is queued."""
         subscription = self._subscriptions.get(number)
         if subscription is not None:
             subscription.is_released = True
             self._wake()
 
     def unsubscribe(self, number: int) -> tuple[int, int]:
-        """End a subscription. Returns its last seq and the number of events that were never reported."""
+        """End a subscription. Return its last seq and how many events were neither sent nor reported lost."""
         subscription = self._require(number)
         del self._subscriptions[number]
         return subscription.last_seq, subscription.untold
@@ -111,7 +121,7 @@ class Feed:
         return any(one.wants(_TYPE[type(event)], topic_id) for one in self._subscriptions.values())
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
-        """Queue an event for every matching subscription, or hold a state event back until it is due."""
+        """Queue an event for every matching subscription. State events may be delayed by throttling."""
         if not self._subscriptions:
             self._states.clear()
             self._held = 0
@@ -121,11 +131,11 @@ class Feed:
             self._push(event, ts_ms)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` must run; inf when nothing is held back."""
+        """Return when ``on_deadline`` must next be called, or inf if no state event is being delayed."""
         return next(iter(self._states.values())).free_at if self._held else math.inf
 
     def on_deadline(self, now: float) -> None:
-        """Queue the state events that are due."""
+        """Queue the throttled state events whose delay has passed."""
         due = self._expire(now)
         for key, state in due:
             if state.event is not None:
@@ -169,14 +179,15 @@ class Feed:
         return subscription
 
     def _hold(self, event: events.Event, key_field: str, now: float, ts_ms: int) -> bool:
-        """Hold a state event back if its object had one within the last second; return whether it was."""
+        """Throttle state events to one per second per node, peer or topic; return True if this is delayed."""
         key = (_TYPE[type(event)], getattr(event, key_field) if key_field else "")
         state = self._states.get(key)
         if state is not None and now < state.free_at:
             self._held += state.event is None
             state.event, state.ts_ms = event, ts_ms
             return True
-        if state is not None and state.event is not None:  # it was due, but ``on_deadline`` has not run yet
+        # The new event supersedes a delayed event that is due but was not queued yet.
+        if state is not None and state.event is not None:
             self._held -= 1
         self._states.pop(key, None)
         if not self._held:
@@ -235,7 +246,7 @@ class Feed:
 
 
 class _State:
-    """When an object's next state event may be sent, and the event that is held back until then."""
+    """Throttling state of one node, peer or topic: its latest ``event`` is delayed until ``free_at``."""
 
     __slots__ = ("event", "free_at", "ts_ms")
 
@@ -246,7 +257,10 @@ class _State:
 
 
 class _Bucket:
-    """The queued events of one topic (or of none) in one ring, and its pending ``lagged``."""
+    """One topic's part of a subscription's queue: seqs of queued events and the count of dropped events.
+
+    Events without a topic share the bucket whose ``topic_id`` is None.
+    """
 
     __slots__ = ("lagged_seq", "lagged_ts_ms", "missed", "seqs", "topic_id")
 
@@ -259,9 +273,10 @@ class _Bucket:
 
 
 class _Subscription:
-    """One filter and one ring. ``length`` counts the waiting events; ``bytes`` is about their size when sent.
+    """The filter and the event queue of one subscription.
 
-    ``told`` holds the events that were sent and can be sent again.
+    ``length`` is the number of queued events and ``bytes`` their approximate encoded size. ``told`` keeps
+    sent events for replay.
     """
 
     __slots__ = (
@@ -288,21 +303,23 @@ class _Subscription:
         self.bytes = 0
         self._wanted = {kind: _matches(patterns, kind) for kind in _TYPE.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
-        # Ordered by seq; None stands for a bucket's `lagged`.
+        # The queue, in seq order: seq -> (topic bucket, encoded event). None instead of an event marks where
+        # to send the `lagged` event that reports the bucket's dropped events.
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
-        self._again: deque[PastEvent] = deque()  # sent before a reload, to be sent again: taken first
-        self._gone: PastEvent | None = None  # the `lagged` of a reload: taken before all others
+        self._again: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
+        # A `lagged` event that reports what ``resume`` could not replay. It is sent before all other events.
+        self._gone: PastEvent | None = None
 
     @property
     def topics(self) -> int:
-        """Number of topics with waiting events; events without a topic count as one more."""
+        """Number of topics with queued events. All events without a topic together count as one topic."""
         return len(self._buckets)
 
     @property
     def untold(self) -> int:
-        """Number of waiting events, and of lost ones whose ``lagged`` still waits."""
+        """Number of queued events, plus dropped events that were not yet reported to the application."""
         again = sum(told.counts for told in self._again) + (self._gone.counts if self._gone else 0)
         return (
             again + self.length - len(self._again) + sum(bucket.missed for bucket in self._buckets.values())
@@ -310,7 +327,7 @@ class _Subscription:
 
     @property
     def can_lose(self) -> bool:
-        """Return whether ``lose`` may be called."""
+        """Whether the queue has an event that may be dropped; events queued for replay may not."""
         return self.length > len(self._again)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
@@ -340,7 +357,7 @@ class _Subscription:
         )
 
     def push(self, topic_id: str | None, tail: bytes) -> None:
-        """Number an event and queue it."""
+        """Give an event the next sequence number and queue it."""
         if topic_id not in self._buckets and len(self._buckets) >= MAX_TOPICS:
             topic_id = None
         bucket = self._buckets.get(topic_id)
@@ -355,7 +372,10 @@ class _Subscription:
             self.told.forget()
 
     def lose(self, ts_ms: int) -> str | None:
-        """Drop the oldest event of the busiest topic, or else one without a topic; return the topic."""
+        """Drop the oldest event of the topic with the most queued events; return that topic's id.
+
+        An event without a topic is dropped only if no topic has queued events.
+        """
         bucket = max(
             (bucket for bucket in self._buckets.values() if bucket.topic_id is not None and bucket.seqs),
             key=lambda bucket: len(bucket.seqs),
@@ -369,7 +389,7 @@ class _Subscription:
         self.bytes -= len(tail or b"") + _HEADER_BYTES
         if bucket.lagged_seq is None:
             bucket.lagged_seq, bucket.lagged_ts_ms = seq, ts_ms
-            self._entries[seq] = (bucket, None)  # the `lagged` takes this place
+            self._entries[seq] = (bucket, None)  # the `lagged` event will be sent with this seq
         else:
             del self._entries[seq]
         bucket.missed += 1
@@ -390,8 +410,8 @@ class _Subscription:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # To find its first key, a dict skips the deleted ones: 2 us on average, and bounded by its size. A
-        # search from the last seq taken would take longer the more events were lost.
+        # next(iter()) must skip the dict's deleted slots, but that takes only 2 us on average and is bounded
+        # by the dict's size. Counting up from the last sent seq would get slower with every dropped event.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0
@@ -400,7 +420,7 @@ class _Subscription:
             tail = b'"ts_ms":%d,%b}' % (bucket.lagged_ts_ms, _encoder.encode(_lagged(bucket))[1:])
             bucket.lagged_seq, bucket.missed = None, 0
         else:
-            bucket.seqs.popleft()  # this event, as both are ordered by seq
+            bucket.seqs.popleft()  # this removes ``seq``, because the bucket is in seq order too
             size = len(tail) + _HEADER_BYTES
             self.length -= 1
             self.bytes -= size

@@ -10,8 +10,9 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final, Literal
 
-MAX_FRAME_BYTES = 1 << 20  # without the newline or the header
-MAX_HEADER_BYTES = 4096  # real headers have 30 bytes; without a header's end, no further frame can be found
+MAX_FRAME_BYTES = 1 << 20  # the limit applies to the JSON body, not counting the newline or the header
+# Real headers take about 30 bytes. Exceeding this limit is fatal, because the next frame cannot be located.
+MAX_HEADER_BYTES = 4096
 
 Framing = Literal["ndjson", "lsp"]
 
@@ -31,7 +32,7 @@ Frame = bytes | FramingFault
 
 
 class Framer:
-    """One stream. ``framing`` is None until the input has selected it, unless it was given."""
+    """Splits one byte stream into frames. If ``framing`` is None, it is detected from the first input."""
 
     __slots__ = (
         "_body_bytes",
@@ -53,8 +54,8 @@ class Framer:
         self._started = False
         self._broken = False
         self._skipping_line = False
-        self._body_bytes: int | None = None  # Content-Length: size of the frame being read
-        self._skip_bytes = 0  # Content-Length: rest of a frame over the limit
+        self._body_bytes: int | None = None  # the Content-Length of the frame being read, once it is known
+        self._skip_bytes = 0  # bytes of an oversized Content-Length frame that are still to be discarded
 
     def feed(self, data: bytes) -> list[Frame]:
         """Add input and return the frames that are complete; after BROKEN there are no more."""
@@ -94,7 +95,7 @@ class Framer:
         del buffer[: len(buffer) - len(buffer.lstrip(_BLANK))]
 
     def _lines(self, data: bytes) -> list[Frame]:
-        """Split into lines. Only an unfinished line is buffered, so that a long one costs linear time."""
+        """Split the input into lines. Buffered bytes are not rescanned, so long lines take linear time."""
         out: list[Frame] = []
         lines = data.split(b"\n")
         rest = lines.pop()
@@ -144,7 +145,11 @@ class Framer:
                 return out
 
     def _header(self) -> FramingFault | None:
-        """Read one header block if complete: sets ``_body_bytes``, or ``_skip_bytes`` and returns a fault."""
+        """Consume a header block, if it is complete, and store its Content-Length in ``_body_bytes``.
+
+        For an oversized frame, set ``_skip_bytes`` instead and return OVERSIZE. Return BROKEN if the header
+        is invalid.
+        """
         self._skip_blank()
         end = self._buffer.find(_HEADER_END)
         if end < 0 and len(self._buffer) < MAX_HEADER_BYTES + len(_HEADER_END):

@@ -1,4 +1,4 @@
-"""Detects reasons to end on Linux and macOS: signals, a hang-up of stdin, and the death of the parent.
+"""Detects shutdown triggers on Linux and macOS: signals, a hang-up of stdin, and the parent's death.
 
 PR_SET_PDEATHSIG is not used, because it fires when the parent's *thread* ends.
 """
@@ -15,16 +15,20 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-assert sys.platform != "win32"  # noqa: S101 - mypy reads on for the others only
+assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Windows
 
 PARENT_GONE = "parent gone"
-ANY_PIPE_BYTES = 1 << 30  # more than a pipe or a socket holds; XNU reduces it to "full"
+# A kqueue low-water mark larger than any pipe or socket buffer; macOS clamps it to the buffer size.
+ANY_PIPE_BYTES = 1 << 30
 
 
 def watch(
     stdin_fd: int, parent_pid: int, *, on_hang_up: Callable[[], None], on_end: Callable[[str], None]
 ) -> None:
-    """Call one of the callbacks, on dedicated threads. Blocks signals for threads that start later."""
+    """Start threads that call ``on_hang_up`` when stdin closes, and ``on_end`` on a signal or parent exit.
+
+    The termination signals are blocked in the calling thread and in all threads that it starts later.
+    """
     signals = _end_signals()
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     _spawn("end-signal", lambda: on_end(signal.Signals(signal.sigwait(signals)).name))
@@ -40,40 +44,44 @@ def watch(
 
 
 def _wait_by_poll(stdin_fd: int, parent_pid: int) -> bool:
-    """Return when the host application is gone; True if it was the parent that died."""
+    """Block until the parent process exits (return True) or stdin is closed (return False)."""
     poll = select.poll()
-    # POLLHUP is reported without being requested, so nothing wakes us before the host leaves. A half-closed
-    # socketpair (Node) shows POLLRDHUP instead, which exists on Linux.
+    # POLLIN is not requested, so input does not wake this thread; POLLHUP is always reported. Node.js gives
+    # us a socketpair as stdin, whose half-close is reported as POLLRDHUP (Linux only).
     poll.register(stdin_fd, getattr(select, "POLLRDHUP", 0))
     parent_fd = -1
     if parent_pid > 1 and hasattr(os, "pidfd_open"):
-        with suppress(
-            OSError
-        ):  # no such process or system call, or no free descriptor: stdin is still watched
+        # If pidfd_open fails (parent gone, old kernel, no free descriptor), only stdin is watched.
+        with suppress(OSError):
             parent_fd = os.pidfd_open(parent_pid)
             poll.register(parent_fd, select.POLLIN)
-        if os.getppid() != parent_pid:  # it died before the check; its pid may belong to another process now
+        # If we were reparented, the parent is already dead, and its pid may have been reused.
+        if os.getppid() != parent_pid:
             return True
     return poll.poll()[0][0] == parent_fd
 
 
 def _wait_by_kqueue(stdin_fd: int, parent_pid: int) -> bool:
-    """Do the same on macOS, whose ``poll`` reports a hang-up only on request (XNU, sys_generic.c)."""
-    bsd: Any = select  # Any: the types are checked on Linux too, which lacks these functions
+    """Block until the parent process exits (return True) or stdin is closed (return False).
+
+    macOS needs kqueue, because its ``poll`` reports no hang-up for an empty event mask (XNU, sys_generic.c).
+    """
+    bsd: Any = select  # typed as Any because mypy also runs for Linux, where select has no kqueue
     queue = bsd.kqueue()
     once = bsd.KQ_EV_ADD | bsd.KQ_EV_CLEAR
     if parent_pid > 1:
         try:
             queue.control([bsd.kevent(parent_pid, bsd.KQ_FILTER_PROC, once, bsd.KQ_NOTE_EXIT)], 0)
-        except OSError as exc:  # after any other error, stdin is still watched
+        except OSError as exc:
+            # ESRCH means that the parent is already dead. After any other error, watch only stdin.
             if exc.errno == errno.ESRCH:
                 return True
         if os.getppid() != parent_pid:
             return True
-    # This filter fires when a pipe holds that many bytes or its other end is closed (XNU, sys_pipe.c), so we
-    # sleep while the host writes. With KQ_EV_CLEAR it fires only once for each write to a full pipe.
+    # With the huge low-water mark, this filter fires only when the pipe is full or closed (XNU, sys_pipe.c),
+    # so ordinary input does not wake this thread. KQ_EV_CLEAR keeps a full pipe from firing continuously.
     hang_up = bsd.kevent(stdin_fd, bsd.KQ_FILTER_READ, once, bsd.KQ_NOTE_LOWAT, ANY_PIPE_BYTES)
-    with suppress(OSError):  # a file that cannot be watched: its reader sees the end
+    with suppress(OSError):  # if kqueue cannot watch stdin, the normal reader still detects EOF
         queue.control([hang_up], 0)
     while True:
         for event in queue.control(None, 1):
@@ -85,7 +93,8 @@ def _wait_by_kqueue(stdin_fd: int, parent_pid: int) -> bool:
 
 def _end_signals() -> set[signal.Signals]:
     signals = {signal.SIGTERM, signal.SIGINT}
-    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # started by nohup: keep ignoring it
+    # If SIGHUP is already ignored, as under nohup, it must stay ignored.
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
         signals.add(signal.SIGHUP)
     return signals
 

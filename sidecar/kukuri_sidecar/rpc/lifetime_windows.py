@@ -1,4 +1,4 @@
-"""Detects reasons to end on Windows: console events, the death of the parent, and a hang-up of stdin."""
+"""Detects shutdown triggers on Windows: console events, the parent's death, and a hang-up of stdin."""
 
 from __future__ import annotations
 
@@ -11,27 +11,34 @@ import time
 from collections.abc import Callable
 from ctypes import wintypes
 
-assert sys.platform == "win32"  # noqa: S101 - mypy reads on for Windows only
+assert sys.platform == "win32"  # noqa: S101 - makes mypy skip this module on other platforms
 
 PARENT_GONE = "parent gone"
 CONSOLE_EVENTS = {0: "Ctrl-C", 1: "Ctrl-Break", 2: "console closed", 5: "logged off", 6: "system shuts down"}
-LAST_OF_KEYS = 1  # last keyboard event; after others Windows ends us when the handler returns, or after 5 s
+# Console events up to this number come from the keyboard. After any higher event, Windows kills the process
+# as soon as the handler returns, or after 5 s.
+LAST_OF_KEYS = 1
 SYNCHRONIZE, QUERY_LIMITED_INFORMATION = 0x10_0000, 0x1000
-ERROR_INVALID_PARAMETER = 87  # OpenProcess: there is no such process
-# ntifs.h: an information class, the index of one of its fields, and a value of that field
+ERROR_INVALID_PARAMETER = 87  # OpenProcess fails with this code if the process does not exist
+# From ntifs.h: the query class for pipes, the index of the state field in its result, and the "closing"
+# state.
 FILE_PIPE_LOCAL_INFORMATION, NAMED_PIPE_STATE, FILE_PIPE_CLOSING_STATE = 24, 8, 4
-LOOK_S = 0.1  # polling interval for a pipe that is not being read
+LOOK_S = 0.1  # interval at which the stdin pipe is polled for a hang-up
 
 _Handler = ctypes.WINFUNCTYPE(wintypes.BOOL, wintypes.DWORD)
-_handlers: list[object] = []  # Windows keeps no reference to them
+_handlers: list[object] = []  # keeps the ctypes callbacks alive for as long as Windows may call them
 
 
 def watch(
     stdin_fd: int, parent_pid: int, *, on_hang_up: Callable[[], None], on_end: Callable[[str], None]
 ) -> None:
-    """Call one of the callbacks, on dedicated threads."""
+    """Call ``on_hang_up`` when stdin closes, and ``on_end`` on a console event or when the parent exits.
 
-    def on_console(event: int) -> bool:  # on its own thread, even if the main thread is blocked
+    Returns at once; the callbacks run on background threads.
+    """
+
+    # Windows calls this handler on a new thread, so it runs even if the main thread is blocked.
+    def on_console(event: int) -> bool:
         on_end(CONSOLE_EVENTS.get(event, f"console event {event}"))
         if event > LAST_OF_KEYS:
             time.sleep(60)
@@ -53,31 +60,32 @@ def watch(
 
 
 def _outlives_parent(pid: int) -> bool:
-    """Return True once the process that started us has ended; False at once if it cannot be watched."""
+    """Block until the parent process exits, then return True. Return False if it cannot be watched."""
     if not pid:
         return False
     try:
         process = _winapi.OpenProcess(SYNCHRONIZE | QUERY_LIMITED_INFORMATION, False, pid)
     except OSError as exc:
         return exc.winerror == ERROR_INVALID_PARAMETER
-    if _made_at(process) <= _made_at(_winapi.GetCurrentProcess()):  # otherwise a newer process has its pid
+    # A process that is younger than ours cannot be the parent: the parent is dead and its pid was reused.
+    if _made_at(process) <= _made_at(_winapi.GetCurrentProcess()):
         _winapi.WaitForSingleObject(process, _winapi.INFINITE)
     return True
 
 
 def _made_at(process: int) -> int:
     """Return when a process was created, in units of 100 ns."""
-    times = (ctypes.c_uint64 * 4)()  # of creation, exit, kernel and user
+    times = (ctypes.c_uint64 * 4)()  # receives the creation, exit, kernel and user times
     at = [ctypes.byref(times, 8 * number) for number in range(4)]
     ctypes.windll.kernel32.GetProcessTimes(wintypes.HANDLE(process), *at)
     return times[0]
 
 
 def _hangs_up(fd: int) -> bool:
-    """Return True once the other end of a pipe is closed, even with unread input; False if it is no pipe.
+    """Block until the writer closes the pipe, then return True. Return False if ``fd`` is not a pipe.
 
-    Windows delays this query while another thread reads, so it sleeps as long as the host application is
-    silent.
+    This works even while input is unread. Windows blocks the query while another thread is waiting in a read,
+    so the loop does not poll while the host application is idle.
     """
     ask = ctypes.windll.ntdll.NtQueryInformationFile
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(fd))

@@ -24,8 +24,9 @@ from kukuri_sidecar.net.clock import wall_ms
 LogFormat = Literal["json", "text"]
 
 MAX_LINES = 1000
-MAX_MESSAGE_CHARS = 1000  # keeps a full ring at a few MB
-MAX_WAITING_LINES = 1000  # while stderr is blocked; further lines are dropped and counted
+MAX_MESSAGE_CHARS = 1000  # longer messages are cut, so that the log buffer takes a few MB at most
+# This many lines are queued while stderr is blocked; further lines are dropped and counted.
+MAX_WAITING_LINES = 1000
 ROOT = "kukuri_sidecar"
 
 _LEVELS: dict[LogLevel, int] = {
@@ -48,7 +49,7 @@ class LogLine(Result):
 
 
 class LogRing:
-    """The last lines; equal lines in a row are merged into one with a count. Thread-safe."""
+    """Thread-safe ring buffer of log lines. Consecutive equal lines are stored once, with a count."""
 
     def __init__(self) -> None:
         self._lines: deque[LogLine] = deque(maxlen=MAX_LINES)
@@ -56,7 +57,7 @@ class LogRing:
         self._lock = threading.Lock()
 
     def add(self, line: LogLine) -> LogLine:
-        """Add a line; return a copy of the stored one, whose ``repeated`` is 1 if the line is new."""
+        """Store a line, or count it as a repeat of the previous line; return a copy of the stored entry."""
         with self._lock:
             last = self._lines[-1] if self._lines else None
             if last is None or _identity(last) != _identity(line):
@@ -72,7 +73,7 @@ class LogRing:
         return len(self._lines)
 
     def tail(self, level: LogLevel, limit: int) -> tuple[list[LogLine], int]:
-        """Return the newest ``limit`` lines of at least ``level``, newest last, and how many were evicted."""
+        """Return the last ``limit`` lines at ``level`` or above, and the number of lines evicted so far."""
         least = _LEVELS[level]
         with self._lock:
             found = [line for line in reversed(self._lines) if _LEVELS[line.level] >= least][:limit]
@@ -80,7 +81,7 @@ class LogRing:
 
 
 class StderrWriter:
-    """Writes to stderr from a thread of its own: an application that does not read it blocks nothing.
+    """Writes to stderr from a separate thread, so that a full stderr pipe never blocks the caller.
 
     ``notice`` creates the line that reports how many lines were dropped.
     """
@@ -147,7 +148,7 @@ class StderrWriter:
 
 
 class LogHandler(logging.Handler):
-    """Converts log records to lines for the ring, stderr and ``on_line``, which is called on any thread."""
+    """Sends each log record to the ring buffer, to stderr and to ``on_line`` (called on any thread)."""
 
     def __init__(self, level: LogLevel | None, log_format: LogFormat | None) -> None:
         super().__init__()
@@ -212,7 +213,7 @@ class LogHandler(logging.Handler):
 
 
 def _ascii(data: bytes) -> bytes:
-    """Escape all but printable ASCII in JSON: terminals and editors interpret some other characters."""
+    """Escape everything but printable ASCII in encoded JSON, so that terminals do not interpret it."""
     if data.isascii() and b"\x7f" not in data:
         return data
     return "".join(
@@ -227,7 +228,10 @@ def _utf16(letter: str) -> tuple[int, ...]:
 
 
 def install(level: LogLevel | None, log_format: LogFormat | None) -> LogHandler:
-    """Send our own log lines and the warnings of libraries to a new handler; None: as configured."""
+    """Install the handler for our logs and for library warnings.
+
+    ``level`` and ``log_format`` override the configuration unless they are None.
+    """
     handler = LogHandler(level, log_format)
     root = logging.getLogger()
     root.addHandler(handler)

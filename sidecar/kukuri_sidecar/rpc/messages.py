@@ -14,9 +14,10 @@ from kukuri_sidecar.rpc.call import Id
 from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault
 
 MAX_DEPTH = 32
-MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # 64 bits, signed or not
+MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit into int64 or uint64
 
-_IDS = (int, str, float, type(None))  # not bool, which is an int in Python
+# The types allowed for a request id. They are compared exactly, because bool is a subclass of int.
+_IDS = (int, str, float, type(None))
 _PARAMS = (dict, list)
 _encoder = msgspec.json.Encoder()
 _OFFSET = re.compile(r"\(byte (\d+)\)")
@@ -31,7 +32,8 @@ def parse(frame: Frame) -> object:
     except RecursionError:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0) from None
     except msgspec.DecodeError as exc:
-        found = _OFFSET.search(str(exc))  # missing when the frame ends too early or is not UTF-8
+        # The error text has no byte offset if the frame is truncated or is not UTF-8.
+        found = _OFFSET.search(str(exc))
         raise ParseError(str(exc), offset=int(found[1]) if found else _end_of_utf8(frame)) from None
     if isinstance(value, dict):
         _check(value.values(), 1)
@@ -54,7 +56,7 @@ def classify(message: object) -> Literal["request", "notification", "answer", "i
 
 
 def id_of(message: object) -> Id:
-    """Return the id for an error about an invalid message: its own if usable, otherwise None."""
+    """Return the id of an invalid message, for the error response; None if it has no valid id."""
     found = message.get("id") if isinstance(message, dict) else None
     return found if type(found) in _IDS else None
 
@@ -75,7 +77,10 @@ def failure(request_id: Id, error: SidecarError) -> bytes:
 
 
 def _plain(value: object) -> object:
-    """Convert ids and addresses in ``details`` to text; no encoder hook sees addresses, which are tuples."""
+    """Recursively convert the ids and addresses in error details to strings.
+
+    An encoder hook cannot do this: addresses are named tuples, which msgspec would encode as arrays.
+    """
     if value is None or isinstance(value, str | int | float):
         return value
     if isinstance(value, dict):
@@ -85,11 +90,11 @@ def _plain(value: object) -> object:
     return value.hex() if isinstance(value, bytes) else str(value)
 
 
-def _check(members: Iterable[Any], depth: int) -> None:  # Any: JSON
+def _check(members: Iterable[Any], depth: int) -> None:  # the members are arbitrary JSON values
     """Reject deep nesting and huge integers, which msgspec accepts; 0.2 us for a flat message.
 
-    Exact types are compared instead of using isinstance: msgspec creates only plain ones, and all input
-    passes through here.
+    All input passes through here, so types are compared with ``is``, which is faster than isinstance. That is
+    safe because msgspec never returns subclasses.
     """
     if depth > MAX_DEPTH:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0)

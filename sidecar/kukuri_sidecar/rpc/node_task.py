@@ -1,6 +1,6 @@
 """Runs the node as one task: imports its modules in a thread, then opens, runs and stops it.
 
-This is the first module that imports anyio; everything before it is plain asyncio.
+Start-up uses plain asyncio; anyio is not imported until this module loads the node.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.wire.keys import SecretKey
 
-STOP_MARGIN_S = 0.5  # a node that exceeds its deadline by more is abandoned
+STOP_MARGIN_S = 0.5  # how long we keep waiting for a node that has missed its shutdown deadline
 
 _log = logging.getLogger(__name__)
 
 
 def load() -> None:
-    """Import everything that the first answer does not need. Takes about 0.3 s: call it in a thread.
+    """Import the modules that start-up skipped, mainly the node. Takes about 0.3 s: call it in a thread.
 
     These are plain import statements, so that a frozen build finds the modules.
     """
@@ -57,7 +57,7 @@ class NodeTask:
         self._stopping: asyncio.Task[ShutdownReport | None] | None = None
 
     def start_loading(self) -> asyncio.Future[None]:
-        """Start the imports in a thread, once; the returned future is done when they are."""
+        """Start importing the node's modules in a thread (only once); return a future to await."""
         if self._loading is None:
             self._loading = self._loop.create_future()
             threading.Thread(target=self._load, args=(self._loading,), name="load", daemon=True).start()
@@ -88,7 +88,7 @@ class NodeTask:
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)
         try:
             await self._start(successor)
-        except Exception:  # the old node has ended: there is nothing to restore
+        except Exception:  # this is fatal, because the old node has already shut down
             _log.critical("the node with the new identity did not start", exc_info=True)
             self._on_crash()
             raise
@@ -110,7 +110,10 @@ class NodeTask:
         running.add_done_callback(self._on_end)
 
     def stop(self, deadline_s: float) -> asyncio.Task[ShutdownReport | None]:
-        """Stop the node, once; the result is None when there was none or it did not stop properly."""
+        """Start the node's shutdown, unless already started, and return the task that performs it.
+
+        The task's result is None if no node was running, or if the shutdown failed or timed out.
+        """
         if self._stopping is None:
             self._stopping = self._loop.create_task(self._stop(deadline_s))
         return self._stopping
@@ -118,12 +121,12 @@ class NodeTask:
     def _load(self, loading: asyncio.Future[None]) -> None:
         try:
             load()
-        except Exception as exc:  # raised again for the waiting caller
+        except Exception as exc:  # the future passes the exception on to whoever awaits it
             _log.exception("a module cannot be loaded")
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
-        gc.freeze()  # modules live as long as the process: later collections skip them
+        gc.freeze()  # the imported modules are never freed, so let the garbage collector skip them
         self._loop.call_soon_threadsafe(report)
 
     async def _run(self, node: Node, is_bound: asyncio.Future[None]) -> None:
@@ -148,7 +151,7 @@ class NodeTask:
                 report = await self.node.shutdown(deadline_s)
         except TimeoutError:
             _log.error("the node overran its deadline of %.1f s", deadline_s)
-        except Exception:  # the process ends in any case
+        except Exception:  # only log the failure, because the process is exiting anyway
             _log.exception("the node failed to shut down")
         self._running.cancel()
         await asyncio.wait((self._running,), timeout=STOP_MARGIN_S)

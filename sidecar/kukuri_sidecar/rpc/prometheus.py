@@ -1,6 +1,6 @@
 """Metrics in Prometheus' text format 0.0.4; names, types and help texts come from the structs.
 
-Values have base units, as is usual there: milliseconds become seconds, and counters end in ``_total``.
+Following Prometheus conventions, milliseconds are converted to seconds and counter names end in ``_total``.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ MS_PER_S = 1000
 
 
 class _Field(NamedTuple):
-    """One field of a struct. ``kind``: "counter", "gauge", or "" for a group, a text or an alias."""
+    """One field of a metrics struct. ``kind`` is "counter" or "gauge", or empty for any other field."""
 
     name: str
     kind: str
-    label: str  # name of the label for its keys, if it is a dict
+    label: str  # for a dict field, the name of the Prometheus label that carries the dict's keys
     help: str
 
 
 def exposition(figures: Figures) -> str:
-    """Return the complete text, which ends with a newline."""
+    """Return all metrics in the Prometheus text format, ending with a newline."""
     return "".join(_struct(PREFIX, figures))
 
 
@@ -47,7 +47,7 @@ def _struct(prefix: str, struct: msgspec.Struct) -> Iterator[str]:
 
 
 def _family(name: str, field: _Field, values: Mapping[str, Any]) -> Iterator[str]:
-    """Write metrics of one kind under one name, with a label for each key."""
+    """Yield the lines of a metric family; each key of ``values`` becomes a label value."""
     samples = list(values.items())
     if not samples:
         return
@@ -74,7 +74,7 @@ def _family(name: str, field: _Field, values: Mapping[str, Any]) -> Iterator[str
 @cache
 def _fields(struct: type[msgspec.Struct]) -> tuple[_Field, ...]:
     shape = inspect.type_info(struct)
-    assert isinstance(shape, inspect.StructType)  # noqa: S101 - by the signature
+    assert isinstance(shape, inspect.StructType)  # noqa: S101 - the argument is always a Struct type
     return tuple(_field(field.name, field.type) for field in shape.fields)
 
 
@@ -87,7 +87,7 @@ def _field(name: str, shape: inspect.Type) -> _Field:
 
 
 def _unit(name: str, kind: str) -> tuple[str, int]:
-    """Return the name with its base unit, and the divisor for its values."""
+    """Return the metric's Prometheus name, and the divisor that converts its values to the base unit."""
     divisor = 1
     if name.endswith("_ms"):
         name, divisor = f"{name.removesuffix('_ms')}_seconds", MS_PER_S

@@ -7,7 +7,7 @@ import keyword
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-Json = Mapping[str, Any]  # Any: JSON Schema is open-ended
+Json = Mapping[str, Any]  # a JSON Schema object, whose values can be any JSON
 
 _PRIMITIVES = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", "null": "None"}
 
@@ -33,7 +33,10 @@ def stub(document: Json) -> str:
 
 
 def _bases(schema: Json) -> Iterator[tuple[str, str]]:
-    """Yield (struct, base) for "a header and one of these structs", as Python has no intersection types."""
+    """For a schema ``allOf: [header, oneOf: structs]``, yield (struct name, header name) for each struct.
+
+    Python has no intersection types, so the stub makes each struct inherit from the header.
+    """
     if "allOf" in schema:
         header, kinds = schema["allOf"]
         yield from ((_name(kind["$ref"]), _name(header["$ref"])) for kind in kinds["oneOf"])
@@ -77,7 +80,7 @@ def _type(schema: Json) -> str:
         if union in schema:
             return " | ".join(dict.fromkeys(_type(part) for part in schema[union]))
     if "allOf" in schema:
-        return _type(schema["allOf"][-1])  # see _bases
+        return _type(schema["allOf"][-1])  # skip the header part: each struct already inherits from it
     kind = schema.get("type")
     if isinstance(kind, list):
         return " | ".join(_PRIMITIVES[one] for one in kind)

@@ -13,7 +13,7 @@ from typing import Any
 
 Json = Any  # any JSON value
 
-MAX_LINE_CHARS = 100  # longer examples are indented
+MAX_LINE_CHARS = 100  # longer JSON examples are split over several lines
 GROUPS = {
     "process": ("initialize", "shutdown", "ping", "rpc.discover"),
     "configuration": ("config.",),
@@ -22,7 +22,7 @@ GROUPS = {
     "peers": ("peer.",),
     "topics": ("topic.",),
     "events": ("events.",),
-    "health and logs": ("",),  # the rest
+    "health and logs": ("",),  # the empty prefix matches all remaining methods
 }
 _STEP = re.compile(r"(\d?)(-->|<--) (.*)")
 _LONG_HEX = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{48}([0-9a-f]{8})\b")
@@ -111,7 +111,7 @@ belongs to a second sidecar.
 
 
 def reference(document: Mapping[str, Json], docs: Mapping[str, str], transcripts: Iterable[str]) -> str:
-    """Return the page. ``docs`` holds the complete docstring of each method."""
+    """Return the API reference as Markdown. ``docs`` maps each method name to its docstring."""
     schemas = document["components"]["schemas"]
     examples = _examples(transcripts)
     lines = [_HEAD, "## Methods", "", *_overview(document), ""]
@@ -179,7 +179,11 @@ def _method(
 
 
 def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
-    """Return each method's first success, preferably one with params, and the first event of each type."""
+    """Pick an example for each method and event type from the recorded transcripts.
+
+    A method maps to (params, result) of its first successful call, preferring calls with params. An event
+    type maps to (None, its first event).
+    """
     out: dict[str, tuple[Json, Json]] = {}
     for text in transcripts:
         asked: dict[tuple[str, Json], Json] = {}
@@ -207,7 +211,7 @@ def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
 
 
 def _rows(shape: Json, schemas: Json, before: str = "") -> Iterator[tuple[str, str, str, str]]:
-    """Yield name, type, default and meaning of every field; nested fields follow with their path."""
+    """Yield (name, type, default, description) for each field, and for nested fields by dotted name."""
     required = shape.get("required", [])
     for name, about in shape["properties"].items():
         path, inner = before + name, _struct_in(about, schemas)
@@ -311,7 +315,8 @@ def _config_fields(
     for name, about in shape["properties"].items():
         if "$ref" in about:
             yield from _config_fields(schemas[_name(about)], schemas, about["default"], f"{before}{name}.")
-        else:  # the default of a list is given only in its group
+        else:
+            # A list field has no default in its own schema, so use the default of the enclosing struct.
             yield before + name, {"default": defaults.get(name), **about}
 
 

@@ -40,7 +40,8 @@ class Method:
         self.errors = errors
         self.early = early
         self.params: type[Struct] = after_call[0].annotation if after_call else NoParams
-        result: Any = signature.return_annotation  # Any: a Struct type, or Raw for JSON made elsewhere
+        # This is a Struct type, or Raw if the handler returns JSON that is already encoded.
+        result: Any = signature.return_annotation
         is_awaitable = get_origin(result) is Awaitable
         self.result = get_args(result)[0] if is_awaitable else result
         self.is_plain = not is_awaitable and not inspect.iscoroutinefunction(handler)
@@ -50,8 +51,8 @@ class Method:
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
         """Check the params, run the handler, and return the encoded result or an awaitable of it.
 
-        Raises the handler's errors, InvalidParams with the path, and TypeError if the result has another type
-        than declared.
+        Raises InvalidParams for bad params, whatever the handler raises, and TypeError if the result does not
+        have the declared type.
         """
         struct = self._decode(params)
         outcome = self.handler(call, struct) if self._takes_params else self.handler(call)
@@ -84,12 +85,11 @@ class Method:
 def rpc(
     name: str, *, errors: Iterable[type[SidecarError]] = (), early: bool = False
 ) -> Callable[[Callable[..., object]], Method]:
-    """Declare a method: ``(call, params: SomeParams) -> SomeResult``, plain or async; params may be omitted.
+    """Declare an RPC method ``(call, params: SomeParams) -> SomeResult``; ``params`` is optional.
 
-    A plain function runs before the next request is processed, even if it returns an ``Awaitable[Result]``.
-    ``errors`` lists the kinds beyond those that any method may return. ``early`` methods are served before
-    ``initialize``, at once and without the JSON-RPC library; an early plain function never waits for other
-    requests.
+    The function may be async. A non-async function is called before the next request is processed, even if it
+    returns an awaitable. ``errors`` lists the errors specific to this method. An ``early`` method works
+    before ``initialize`` and bypasses the request queue and jsonrpcserver.
     """
 
     def declare(handler: Callable[..., object]) -> Method:
@@ -107,7 +107,7 @@ def table(*methods: Method) -> dict[str, Method]:
 
 
 def locate(message: str) -> tuple[str, str]:
-    """Split a msgspec message into the field's path (``bootstrap[0]``; empty: the whole) and the reason."""
+    """Split a msgspec error into (field path, reason). The path is empty for an error at the top level."""
     reason, _, where = message.partition(" - at `")
     path = where.removesuffix("`").removeprefix("$").removeprefix(".")
     field = _FIELD.match(reason)

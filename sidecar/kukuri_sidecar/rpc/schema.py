@@ -25,11 +25,12 @@ from kukuri_sidecar.rpc.registry import Method
 
 OPENRPC_VERSION = "1.3.2"
 HASH_HEX_DIGITS = 16
-PREPARED = Path(__file__).with_name("openrpc.json")  # in a frozen program only
+PREPARED = Path(__file__).with_name("openrpc.json")  # this pre-generated file exists only in frozen builds
 
-Json = dict[str, Any]  # Any: JSON Schema is open-ended
+Json = dict[str, Any]  # a JSON Schema object, whose values can be any JSON
 
-# Any method may return these; not_initialized only those that need the node.
+# Every method can fail with these errors, except that NotInitialized applies only to methods that need the
+# node.
 COMMON_ERRORS: tuple[type[SidecarError], ...] = (
     errors.ParseError,
     errors.InvalidRequest,
@@ -64,7 +65,7 @@ class ErrorData(Result):
     ]
     retryable: Annotated[bool, Meta(description="true: the same call may succeed later.")]
     details: Annotated[
-        dict[str, Any],  # Any: JSON; the keys depend on the kind
+        dict[str, Any],  # the values are arbitrary JSON; the keys depend on the error kind
         Meta(description="Further information; the fields depend on the kind."),
     ]
 
@@ -117,7 +118,7 @@ def schema_hash(document: bytes) -> str:
 
 
 def error_kinds() -> list[type[SidecarError]]:
-    """List every error that the host application may receive, by code."""
+    """Return every error class that the host application may receive, sorted by error code."""
     found = {error.kind: error for error in _leaves(SidecarError)}
     return sorted(found.values(), key=lambda error: error.code)
 
@@ -141,7 +142,7 @@ def files(directory: Path | None = None) -> dict[str, bytes]:
 
 
 def write(directory: Path) -> list[str]:
-    """Write the files; return the names of those that changed."""
+    """Write the generated schema files to ``directory``; return the names of the files that changed."""
     changed = stale(directory)
     directory.mkdir(exist_ok=True)
     for name, content in files(directory).items():
@@ -172,8 +173,8 @@ def _schemas() -> Json:
             structs.append(method.result)
     _, components = msgspec.json.schema_components(structs, ref_template=_REF)
     out: Json = dict(sorted(components.items()))
-    # rpc accepts any object here, as the node validates it after merging the layers. A patch is a partial
-    # Config.
+    # Document the `config` param as a (partial) Config. Its struct declares a plain dict, because the node
+    # validates the values only after merging them with the other configuration sources.
     out["InitializeParams"]["properties"]["config"]["anyOf"] = [{"$ref": _REF.format(name="Config")}]
     del out["InitializeParams"]["properties"]["config"]["type"]
     out["AnyEvent"] = {

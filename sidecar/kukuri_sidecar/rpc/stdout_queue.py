@@ -1,4 +1,4 @@
-"""Output queue for stdout with two lanes: first answers, which are never dropped, then the events."""
+"""Output queue for stdout. Responses are written ahead of events and are never dropped."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ from collections.abc import Callable
 
 from kukuri_sidecar.rpc.feed import Feed
 
-CHUNK_BYTES = 65_536  # one write: a pipe's capacity on Linux, so that answers soon overtake events
-MAX_ANSWER_BYTES = 8 << 20  # while this much waits, stdin is not read
+# Target size of one write, equal to a pipe's capacity on Linux. With larger writes, a new response would wait
+# behind more events.
+CHUNK_BYTES = 65_536
+MAX_ANSWER_BYTES = 8 << 20  # reading from stdin pauses while this many bytes of responses are queued
 
 
 class StdoutQueue:
-    """The two lanes. ``wrap`` makes frames; ``wake`` is called when there is something to write."""
+    """Merges responses and events for stdout. ``wrap`` adds the framing; ``wake`` signals new output."""
 
     def __init__(self, feed: Feed, wrap: Callable[[bytes], bytes], wake: Callable[[], None]) -> None:
         self._feed = feed
@@ -28,12 +30,12 @@ class StdoutQueue:
 
     @property
     def has_answers(self) -> bool:
-        """Return whether answers wait."""
+        """Whether any responses are queued."""
         return bool(self._answers)
 
     @property
     def queued_bytes(self) -> int:
-        """Total size of the answers and events that wait."""
+        """Total size of the queued responses and events."""
         return self._answer_bytes + self._feed.queued_bytes
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -47,7 +49,7 @@ class StdoutQueue:
         self._wake()
 
     def take(self) -> bytes:
-        """Return the frames of the next write: slightly more than CHUNK_BYTES, or less if nothing is left."""
+        """Dequeue frames, responses first, until they total at least CHUNK_BYTES or the queue is empty."""
         out: list[bytes] = []
         size = 0
         while self._answers and size < CHUNK_BYTES:

@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-Json = Mapping[str, Any]  # Any: JSON Schema is open-ended
+Json = Mapping[str, Any]  # a JSON Schema object, whose values can be any JSON
 
 _PRIMITIVES = {
     "string": "string",
@@ -100,7 +100,8 @@ def _field_doc(shape: Json) -> str | None:
     text: str = shape.get("description", "")
     if text and not text.endswith("."):
         text += "."
-    if "default" in shape and "$ref" not in shape:  # defaults of a group are given at its fields
+    # The default of a nested struct is skipped, because each of its fields documents its own default.
+    if "default" in shape and "$ref" not in shape:
         text += f" Default: {json.dumps(shape['default'])}."
     return text or None
 

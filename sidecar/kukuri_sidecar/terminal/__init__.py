@@ -1,4 +1,4 @@
-"""Commands for people. Each starts this program as a sidecar and uses only its JSON-RPC API.
+"""Terminal commands. Each starts this program as a child process and uses only its JSON-RPC API.
 
-So a person sees what an application gets, and none of this is loaded when the program serves an application.
+The commands therefore show exactly what an application would get. The JSON-RPC server does not load them.
 """

@@ -87,7 +87,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _add(
     commands: argparse._SubParsersAction[argparse.ArgumentParser], name: str, purpose: str
 ) -> argparse.ArgumentParser:
-    """Add a command that starts a node, with the options that all of these share."""
+    """Add a subcommand with the options shared by all subcommands that start a node."""
     command = commands.add_parser(name, help=purpose, description=purpose[0].upper() + purpose[1:] + ".")
     command.add_argument(
         "--peer", metavar="PEER", action="append", default=[], help="a ticket or ID@HOST:PORT"

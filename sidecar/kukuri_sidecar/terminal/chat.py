@@ -1,4 +1,4 @@
-"""``chat``: talk in a topic. Reads the messages of host-example/node, and plain text of other programs."""
+"""The ``chat`` command. It understands plain text and the JSON messages of the chat in host-example/node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kukuri_sidecar.terminal.session import initialize, options_of, own_options
 from kukuri_sidecar.terminal.streams import typed_lines
 
 EXIT_UNDELIVERED = 1
-DELIVERY_S = 30.0  # how long a message waits for the first neighbour (queue_ttl_ms)
+DELIVERY_S = 30.0  # how long to wait for delivery before exiting; equals the default of queue_ttl_ms
 SHORT = 10
 CLEAR_LINE = "\r\x1b[K"
 PROMPT = "› "
@@ -71,7 +71,7 @@ class Chat:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Send each line of stdin and show messages; return 1 if something was not delivered at the end."""
+    """Publish each line of stdin and print incoming messages; return 1 if a sent line is not acknowledged."""
     chat, sent = Chat(as_json=arguments.json), []
     with Host(own_options(arguments), chat.on_event) as host:
         host.call("events.subscribe", types=["topic.*"])
@@ -102,7 +102,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _read(event: Json) -> tuple[str, str]:
-    """Return the sender's name, as the message states it, and the text."""
+    """Return (sender name, text) of a chat message. The name is chosen by the sender and not verified."""
     text = b64decode(event["payload_b64"]).decode(errors="replace")
     who = str(event["delivered_from"][:SHORT])
     try:

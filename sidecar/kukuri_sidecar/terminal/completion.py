@@ -6,7 +6,7 @@ import argparse
 import sys
 from collections.abc import Iterator
 
-Words = dict[str, str]  # word -> what it does
+Words = dict[str, str]  # maps each completion candidate to its help text
 
 BASH = """\
 _kukuri_sidecar() {
@@ -52,7 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _walk(parser: argparse.ArgumentParser, path: str) -> Iterator[tuple[str, Words]]:
-    """Yield each command's path (`` serve dht``, empty for the program) and the words that may follow it."""
+    """Yield (subcommand path, completion candidates) recursively. A path is like " serve dht", or empty."""
     words: Words = {}
     nested: list[tuple[str, argparse.ArgumentParser]] = []
     for action in parser._actions:

@@ -21,7 +21,7 @@ EXIT_SOMETHING_WRONG = 1
 CLAIMS = ("fail", "warn")
 ANY_PORT = {"net": {"bind_v4": "0.0.0.0:0", "bind_v6": "[::]:0"}}
 
-TITLES = {  # of the checks, in display order
+TITLES = {  # maps each check id to its title, in display order
     "udp.egress": "UDP out",
     "udp.inbound": "UDP in",
     "captive_portal": "login pages",
@@ -77,7 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
-    """Return the answer of ``diagnostics.run``; a failed start of the sidecar becomes its first result."""
+    """Run the diagnostics. If the node cannot start, list that failure first and use a temporary node."""
 
     def on_event(event: Json) -> None:
         results[event["id"]] = event
@@ -89,7 +89,7 @@ def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
     results[first["id"]] = first
     try:
         answer = _diagnose(arguments, {"ephemeral": True, "config": ANY_PORT}, on_event)
-    except RpcError:  # environment variables cause the same error again
+    except RpcError:  # the temporary node fails too if an environment variable causes the error
         answer = {"results": [], "report": ""}
     rest = [one for one in answer["results"] if one["id"] != first["id"]]
     report = f"cannot start: {first['id']}: {first['evidence']}\n{answer['report'] or ''}"
@@ -106,7 +106,7 @@ def _diagnose(arguments: argparse.Namespace, options: Json, on_event: OnEvent) -
 
 
 def _start_error(error: RpcError) -> Json:
-    """Convert a failed start to a check's result; what only the user can fix is raised again."""
+    """Convert an ``initialize`` error to a failed check result; re-raise it if no check covers it."""
     check, advice_id = START_ERRORS.get(error.kind, (None, None))
     if error.kind == "invalid_config" and IN_USE in str(error):
         check, advice_id = "port.conflict", "port_taken"

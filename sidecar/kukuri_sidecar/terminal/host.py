@@ -11,10 +11,10 @@ from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Any
 
-Json = dict[str, Any]  # Any: any JSON value
+Json = dict[str, Any]  # a JSON object, whose values can be any JSON
 OnEvent = Callable[[Json], None]
 ANSWER_S = 60.0  # timeout of one request
-LEAVE_S = 5.0  # a sidecar exits within 1.5 s after its host has gone
+LEAVE_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
 
 
 class RpcError(Exception):

@@ -12,7 +12,7 @@ EXIT_NOT_FOUND = 1
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print what was found; return 1 if there is nothing."""
+    """Look up the endpoint and print its addresses; return 1 if none are found."""
     screen = console()
     with Host(own_options(arguments)) as host:
         initialize(host, options_of(arguments))

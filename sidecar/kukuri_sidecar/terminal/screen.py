@@ -28,14 +28,15 @@ MARKS = {  # symbols for the states of checks and health components
 
 def console(*, stderr: bool = False) -> Console:
     """Return the console to print to; rich itself obeys NO_COLOR and detects a terminal."""
-    os.environ["UNICODE_VERSION"] = "latest"  # the frozen build has no other table of character widths
+    # The frozen build includes only the latest of rich's Unicode character width tables.
+    os.environ["UNICODE_VERSION"] = "latest"
     from rich.console import Console
 
     return Console(stderr=stderr, highlight=False, emoji=False, markup=False)
 
 
 def check_rendering() -> None:
-    """Draw with the modules that the commands use, to verify that a frozen build contains them."""
+    """Render a spinner once, to verify that a frozen build contains the rich modules that we need."""
     from rich.live import Live
     from rich.spinner import Spinner
 

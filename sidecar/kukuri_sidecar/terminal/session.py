@@ -1,4 +1,4 @@
-"""Functions by which all commands start their sidecar."""
+"""Helpers that the terminal commands share to start and initialize their sidecar process."""
 
 from __future__ import annotations
 

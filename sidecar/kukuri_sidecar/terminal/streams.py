@@ -15,7 +15,7 @@ STD_OUTPUT_HANDLE = -11
 
 
 def prepare() -> None:
-    """Make all text printable; what a stream cannot encode becomes a question mark."""
+    """Configure stdout and stderr so that characters they cannot encode print as "?" instead of raising."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             is_file = sys.platform == "win32" and not stream.isatty()
@@ -39,8 +39,7 @@ def _decode(line: bytes) -> str:
     import codecs
     import ctypes
 
-    # ``echo`` in a Windows console writes to a pipe in that console's code page, which Windows itself can
-    # decode.
+    # The line is not UTF-8, so assume the console's code page, which Windows' ``echo`` uses for pipes.
     return codecs.code_page_decode(ctypes.windll.kernel32.GetConsoleOutputCP(), line, "replace", True)[0]
 
 

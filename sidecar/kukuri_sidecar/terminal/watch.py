@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 PERIOD_S = 1.0
 HISTORY = 40  # seconds shown in the graphs
 BARS = " ▁▂▃▄▅▆▇█"
-MAX_ROWS = 12  # peers and topics each, to fit on one terminal page
+MAX_ROWS = 12  # maximum rows in each of the peer and topic tables, so that both fit on one screen
 ONLINE = {"online": "online", "local_only": "local network", "offline": "no network"}
-SHORT = 10  # characters shown of an id
+SHORT = 10  # ids are shortened to this many characters
 
 
 @dataclass
@@ -68,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
             with Live(console=screen, screen=True, auto_refresh=False) as live:
                 for _ in looks:
                     live.update(draw(view), refresh=True)
-        else:  # a pipe gets only the last view
+        else:  # stdout is not a terminal, so print only the final state
             for _ in looks:
                 pass
             if view.info:
@@ -79,7 +79,8 @@ def run(arguments: argparse.Namespace) -> int:
 def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
     """Update the view once a second, for ``seconds`` or until Ctrl-C."""
     is_over = threading.Event()
-    # A KeyboardInterrupt is lost if it occurs during an import or in a finalizer, and drawing involves both.
+    # Ctrl-C sets a flag, because a KeyboardInterrupt can get lost in the imports and finalizers that run
+    # during rendering.
     signal.signal(signal.SIGINT, lambda *_: is_over.set())
     ends = time.monotonic() + seconds
     while not is_over.is_set() and time.monotonic() < ends:
@@ -162,7 +163,7 @@ def _peers(peers: list[Json]) -> RenderableType:
 
 
 def _colored(endpoint_id: str) -> Text:
-    """Return the beginning of an id, always in the same colour."""
+    """Return the shortened id, in a colour derived from the id."""
     from rich.text import Text
 
     colours = ("cyan", "magenta", "green", "yellow", "blue", "bright_cyan", "bright_magenta", "bright_green")

@@ -1,6 +1,6 @@
 """The DHT driver: one Mainline node per address family, on the sockets that QUIC uses too.
 
-It runs lookups and streams their findings; it knows nothing of topics or records.
+It runs lookups and streams their results; it knows nothing of topics or address records.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ RawDatagram = tuple[bytes, tuple[str, int]]
 
 
 class Dht:
-    """Takes part in the DHT while ``run`` runs, which may be started again. Call it on the event loop."""
+    """Our Mainline DHT node, active while ``run`` is running. It can be restarted, and is not thread-safe."""
 
     def __init__(
         self,
@@ -71,14 +71,16 @@ class Dht:
         self._send = send
         self._on_public_address = on_public_address
         self._saved = saved
-        self._cores: dict[bool, DhtCore] = {}  # is_v6 -> core
+        # There is one DHT state machine per address family; the key is True for IPv6.
+        self._cores: dict[bool, DhtCore] = {}
         self._public: dict[bool, tuple[str, int | None]] = {}
         self._readers: dict[LookupId, Findings] = {}
         self._next_lookup = 1
         self._tasks: TaskGroup | None = None
         self._bound: Sequence[SocketAddr] = ()
         self._hosts: tuple[HostPort, ...] = ()
-        self._past = DhtCounters()  # of earlier cores
+        # Sum of the counters from before the last DHT restart, kept so that metrics never decrease.
+        self._past = DhtCounters()
 
     async def run(
         self, bound: Sequence[SocketAddr], *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED
@@ -96,9 +98,9 @@ class Dht:
                 self._leave()
 
     def rebind(self, bound: Sequence[SocketAddr]) -> bool:
-        """Join again from other sockets with the known nodes, or leave if there is no socket.
+        """Rejoin the DHT from the ``bound`` sockets, keeping known nodes; leave it if ``bound`` is empty.
 
-        Returns whether the sockets differ; running lookups have then ended as cancelled.
+        Returns whether the sockets changed. If they did, running lookups were cancelled.
         """
         if bound == self._bound:
             return False
@@ -113,12 +115,12 @@ class Dht:
         return bool(self._cores)
 
     def configure(self, config: DhtCoreConfig, bootstrap: Sequence[str]) -> bool:
-        """Apply a changed configuration; return whether it means another DHT.
+        """Apply a changed configuration; return whether the set of bootstrap nodes changed.
 
-        Mode and limits change at once; known nodes, stored items and running lookups stay. But another
-        ``bootstrap`` list means another DHT, as in ``DhtMemory``: we join it with a new node id and without
-        known nodes, and running lookups end as cancelled. The caller then has to announce and publish again.
-        Nodes of the old DHT that still query us are answered if we serve.
+        A new mode or new limits apply at once and keep known nodes, stored items and running lookups.
+        Different bootstrap nodes are treated as a different DHT network: we join it with a new node id and an
+        empty routing table, and cancel running lookups. The caller must then announce and publish again. In
+        server mode we still answer queries from nodes of the old network.
         """
         is_elsewhere = set(bootstrap) != set(self._bootstrap)
         self._config, self._bootstrap = config, bootstrap
@@ -145,9 +147,9 @@ class Dht:
 
     @asynccontextmanager
     async def lookup(self, make: Callable[[LookupId], Command]) -> AsyncIterator[AsyncIterator[Finding]]:
-        """Run a command in every address family; leaving the block cancels what still runs.
+        """Run the lookup built by ``make`` in each address family; leaving the block cancels it.
 
-        The iterator yields findings as they come and one LookupFinished per family, then it ends.
+        The iterator yields results as they arrive, and ends after one LookupFinished per family.
         """
         running: dict[LookupId, bool] = {}
         findings = Findings(len(self._cores))
@@ -178,16 +180,16 @@ class Dht:
 
     @property
     def silent_hosts(self) -> set[str]:
-        """Some of the hosts that were queried since the last answer of any host, and are late."""
+        """A sample of the hosts whose queries have timed out since the last response from any DHT node."""
         return {host for core in self._cores.values() for host in core.silent_hosts}
 
     def status(self) -> dict[bool, DhtStatus]:
-        """Return each family's counters and fill levels."""
+        """Return counters and usage of limits per address family; the key is True for IPv6."""
         now = anyio.current_time()
         return {is_v6: core.status(now) for is_v6, core in self._cores.items()}
 
     def figures(self) -> DhtFigures:
-        """Return the sums over both families, including the time before the service was last switched off."""
+        """Return the DHT metrics, summed over IPv4 and IPv6. A DHT restart does not reset the counters."""
         total, families = replace(self._past), self.status().values()
         for status in families:
             total += status.counters
@@ -206,7 +208,7 @@ class Dht:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds, of the fuller family: name -> (used, limit)."""
+        """Return name -> (used, limit) for each DHT limit, taking the higher usage of IPv4 and IPv6."""
         levels: dict[str, tuple[int, int]] = {}
         for status in self.status().values():
             for name, level in status.fill.items():
@@ -219,7 +221,7 @@ class Dht:
         return bool(self._hosts) or any(saved.nodes for saved in self._saved.values())
 
     def saved(self) -> dict[bool, SavedNode]:
-        """Return the state that the next run should start with."""
+        """Return our node id and known nodes per address family (key: True for IPv6), for a restart."""
         if not self._cores:
             return dict(self._saved)
         now = anyio.current_time()
@@ -227,19 +229,19 @@ class Dht:
 
     @property
     def observable(self) -> tuple[str, ...]:
-        """What others can observe of us while we take part, for ``privacy.describe``."""
+        """English sentences on what our use of the DHT reveals to others, for ``privacy.describe``."""
         names = [host.host for host in self._hosts if not is_ip_literal(host)]
         asked = (f"name servers see that we look up {', '.join(names)}",) if names else ()
         return ("DHT nodes see our IP address and UDP port and the keys we look up", *asked)
 
     @property
     def public_addresses(self) -> tuple[SocketAddr, ...]:
-        """Our addresses as DHT nodes in different networks see them, if they agree on the port."""
+        """Our public addresses as reported by DHT nodes, except where the reports disagree on the port."""
         return tuple(SocketAddr(host, port) for host, port in self._public.values() if port is not None)
 
     @property
     def public_ports(self) -> dict[bool, int | None]:
-        """Our port as other nodes see it, by address family; None when each sees another one."""
+        """Our public port per address family (key: True for IPv6); None if DHT nodes disagree on it."""
         return {is_v6: port for is_v6, (_, port) in self._public.items()}
 
     @property
@@ -265,7 +267,7 @@ class Dht:
             self._on_deadline(is_v6, anyio.current_time())
 
     def _leave(self) -> None:
-        """Remove the cores, which then send nothing more, and end every lookup for its reader."""
+        """Leave the DHT: discard the state machines, and report every running lookup as cancelled."""
         now = anyio.current_time()
         cores, self._cores = self._cores, {}
         for is_v6, core in cores.items():
@@ -310,7 +312,8 @@ class Dht:
                 case OtherFamilyHeard(addrs) if (not is_v6) in self._cores:
                     self._feed(not is_v6, AddNodes(addrs))
                 case _:
-                    pass  # other effects: ``status`` returns mode and id
+                    # The remaining effects need no action: mode and node id are read through ``status``.
+                    pass
         if out:
             self._send(out)
 
@@ -319,12 +322,13 @@ class Dht:
             findings.add(finding)
 
     async def _resolve_bootstrap(self, is_v6: bool, core: DhtCore) -> None:
-        """Pass each host's addresses to the core once they are resolved; a dead name delays no other."""
+        """Resolve the bootstrap host names in parallel, and pass each result to ``core`` as it arrives."""
         found: dict[SocketAddr, None] = {}
 
         async def resolve(host: HostPort) -> None:
             fresh = dict.fromkeys(a for a in await resolve_host(host) if a.is_ipv6 is is_v6)
-            if fresh.keys() - found.keys() and self._cores.get(is_v6) is core:  # else the core was replaced
+            # Ignore the result if a DHT restart has replaced ``core`` during the name lookup.
+            if fresh.keys() - found.keys() and self._cores.get(is_v6) is core:
                 found.update(fresh)
                 self._feed(is_v6, AddNodes(tuple(found), are_bootstrap=True))
 
@@ -334,7 +338,7 @@ class Dht:
 
 
 def _reachable(bootstrap: Sequence[str], bound: Sequence[SocketAddr]) -> tuple[HostPort, ...]:
-    """Return the bootstrap hosts that our sockets can reach: from loopback only loopback."""
+    """Parse the bootstrap hosts. If all our sockets are bound to loopback, keep only loopback hosts."""
     is_local = all(ipaddress.ip_address(address.host).is_loopback for address in bound)
     hosts = []
     for text in bootstrap:

@@ -1,4 +1,4 @@
-"""The DHT as a service of the node: it follows the configuration and the node's sockets."""
+"""The service that starts, stops and rebinds the DHT when the configuration or the sockets change."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class DhtService(Service):
         await self.dht.run(self._sockets(), task_status=task_status)
 
     def configure(self, config: Config) -> None:
-        """Join, leave or change the DHT, and tell the services that use it."""
+        """Apply the configuration to the DHT, and notify the other services if that restarted the DHT."""
         is_replaced = self.dht.configure(dht_config(config), config.dht.bootstrap_nodes)
         is_rebound = self.dht.rebind(self._sockets())
         if is_replaced:
@@ -52,11 +52,11 @@ class DhtService(Service):
             self.dht.network_changed()
 
     def fill(self) -> Fill:
-        """Return the bounds of the DHT."""
+        """Return the usage of the DHT's limits."""
         return self.dht.fill()
 
     def observable(self) -> Sequence[str]:
-        """Say what DHT nodes and name servers see."""
+        """Return English sentences on what our use of the DHT reveals to DHT nodes and DNS servers."""
         return self.dht.observable if self.dht.is_on else ()
 
     def _sockets(self) -> Sequence[SocketAddr]:

@@ -1,4 +1,4 @@
-"""Bounded queue between DHT lookups and the reader of their findings."""
+"""Bounded queue that carries the results of DHT lookups to their consumer."""
 
 from __future__ import annotations
 
@@ -9,16 +9,19 @@ import anyio
 
 from kukuri_sidecar.proto.dht.events import ItemFound, LookupFinished, PeersFound, ValueFound
 
-MAX_FINDS_WAITING = 256  # per reader; a slow one loses the oldest, because later items are newer
+# Maximum number of unread results per queue. A full queue drops its oldest result, because later results
+# carry newer versions of an item.
+MAX_FINDS_WAITING = 256
 
 Find: TypeAlias = ItemFound | ValueFound | PeersFound
 Finding: TypeAlias = Find | LookupFinished
 
 
 class Findings:
-    """An async iterator over the findings of ``lookups`` lookups; it ends when all of them have ended.
+    """An async iterator over the results of several DHT lookups; ``lookups`` is their number.
 
-    Findings are returned in order and before the ends of lookups, which are never dropped.
+    Queued results are yielded in arrival order, ahead of any queued LookupFinished. A LookupFinished is never
+    dropped, and iteration ends after the last of them.
     """
 
     def __init__(self, lookups: int) -> None:
@@ -28,7 +31,7 @@ class Findings:
         self._news = anyio.Event()
 
     def add(self, finding: Finding) -> None:
-        """Add one finding without waiting."""
+        """Queue a lookup result or a LookupFinished. Never blocks."""
         if isinstance(finding, LookupFinished):
             self._ends.append(finding)
         else:

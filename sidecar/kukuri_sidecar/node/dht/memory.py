@@ -1,7 +1,7 @@
 """Saves our DHT node ids and good nodes in the profile, so that a restart needs no bootstrap.
 
-Nodes are stored with their bootstrap list and ignored when the list has changed: a private DHT must not learn
-nodes of the public one, or the reverse.
+The file also records the bootstrap list, and is ignored if the configured list differs. This keeps the nodes
+of a private DHT and of the public DHT apart.
 """
 
 from __future__ import annotations
@@ -22,10 +22,11 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 DHT_FILE = "dht.json"
-SAVE_INTERVAL_S = 600.0  # a routing table changes all the time, but stays useful for hours
+# Saving rarely is enough, because a saved routing table stays useful for hours.
+SAVE_INTERVAL_S = 600.0
 
 Saved: TypeAlias = Mapping[bool, SavedNode]
-"""The key says whether the address family is IPv6."""
+"""Our saved DHT node id and known nodes per address family; the key is True for IPv6."""
 
 _log = logging.getLogger(__name__)
 
@@ -57,25 +58,25 @@ class _DhtFile(Struct):
 class DhtMemory:
     """The file of saved nodes. ``nodes`` and ``save_nodes`` block on the disk: call them in a thread."""
 
-    is_on = True  # False: nothing is saved
+    is_on = True  # set to False to disable saving
 
     def __init__(self, memory: StateFiles, bootstrap: Sequence[str]) -> None:
         self._memory = memory
         self.moved(bootstrap)
 
     def moved(self, bootstrap: Sequence[str]) -> None:
-        """Use another bootstrap list; nodes that were saved for the old one are replaced by the next save."""
+        """Set the bootstrap list. The next save overwrites nodes that were saved with a different list."""
         self._bootstrap = sorted(set(bootstrap))
 
     def nodes(self) -> dict[bool, SavedNode]:
-        """Return the saved nodes of the current DHT."""
+        """Load the saved nodes per address family (key: True for IPv6), unless the bootstrap list changed."""
         file = self._memory.load(DHT_FILE, _DhtFile)
         if file is None or file.bootstrap != self._bootstrap:
             return {}
         return {family.is_ipv6: _saved(family) for family in file.families}
 
     def save_nodes(self, saved: Saved) -> None:
-        """Replace the file, unless no node is known: the old ones are better then. Raises StorageError."""
+        """Write ``saved`` to disk, but keep the old file if ``saved`` has no nodes. Raises StorageError."""
         if not any(one.nodes for one in saved.values()):
             return
         families = [
@@ -87,7 +88,7 @@ class DhtMemory:
         self._memory.save(DHT_FILE, _DhtFile(VERSION, self._bootstrap, families))
 
     async def run(self, read: Callable[[], Saved]) -> None:
-        """Save what ``read`` returns at intervals, until cancelled."""
+        """Periodically call ``read`` and save its result, until cancelled."""
         while True:
             await anyio.sleep(SAVE_INTERVAL_S)
             await self.save(read)
@@ -96,7 +97,8 @@ class DhtMemory:
         """Save now. An error of the disk is logged, not raised."""
         if not self.is_on:
             return
-        saved = read()  # on the event loop, because nothing changes it meanwhile
+        # Take the snapshot on the event loop, where the routing table cannot change while it is read.
+        saved = read()
         try:
             await anyio.to_thread.run_sync(self.save_nodes, saved)
         except StorageError as exc:

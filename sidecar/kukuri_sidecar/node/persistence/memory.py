@@ -1,4 +1,4 @@
-"""State kept across restarts: topics, peers' addresses, opinions, bans, and the newest records seen."""
+"""State kept across restarts: topics, peer addresses, per-peer settings, bans and record timestamps."""
 
 from __future__ import annotations
 
@@ -29,26 +29,27 @@ PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
-MAX_TOPICS = 1024  # the most that limits.topics allows
-MAX_PEERS = 1024  # the limit that `persist_peers` documents
-MAX_RECORDS = 1_000  # node.discovery.freshness
+MAX_TOPICS = 1024  # equals the highest allowed value of the setting limits.topics
+MAX_PEERS = 1024  # the description of the setting `persist_peers` states this number too
+MAX_RECORDS = 1_000  # equals MAX_REMEMBERED in node.discovery.freshness
 MAX_PEER_AGE_MS = 30 * 24 * 3600 * 1000
 MS_PER_S = 1000
-SAVE_INTERVAL_S = 5.0  # what a crash may lose; a write happens only after a change
+# A crash loses the changes of at most this many seconds. Unchanged files are not rewritten.
+SAVE_INTERVAL_S = 5.0
 
 _log = logging.getLogger(__name__)
 
 
 class RememberedPeer(Entry, frozen=True):
-    """A peer whose identity was proven at ``host``, most recently at ``seen_ms`` (Unix)."""
+    """A peer that we last authenticated at the address ``host`` at Unix time ``seen_ms``."""
 
     endpoint_id: HexId
     host: str
     seen_ms: Annotated[int, Meta(ge=0, lt=1 << 48)]
-    is_kept: bool = False  # the application wants it dialled at the start
+    is_kept: bool = False  # True if the application asked us to dial this peer after every restart
 
     def key(self) -> str:
-        """Return the endpoint id. Raises DecodeError when ``host`` is no address."""
+        """Return the endpoint id. Raises DecodeError if ``host`` is not a valid ``host:port``."""
         HostPort.parse(self.host)
         return self.endpoint_id
 
@@ -59,12 +60,12 @@ class RememberedPeer(Entry, frozen=True):
 
     @property
     def place(self) -> HostPort:
-        """The address where it was met."""
+        """The address at which the peer was last authenticated."""
         return HostPort.parse(self.host)
 
 
 class RememberedOpinion(Entry, frozen=True):
-    """The application's opinion of a peer."""
+    """The saved settings that the application chose for a peer with ``peer.set``."""
 
     endpoint_id: HexId
     blocked: bool = False
@@ -78,7 +79,7 @@ class RememberedOpinion(Entry, frozen=True):
 
     @property
     def opinion(self) -> Opinion:
-        """The stored opinion."""
+        """The saved per-peer settings as an ``Opinion``."""
         return Opinion(self.blocked, self.pinned, self.weight)
 
 
@@ -97,7 +98,7 @@ class RememberedBan(Entry, frozen=True):
 
 
 class RememberedRecord(Entry, frozen=True):
-    """The timestamp (Unix microseconds) of the newest record seen of an endpoint."""
+    """The timestamp (Unix microseconds) of the newest address record that we have seen for an endpoint."""
 
     endpoint_id: HexId
     timestamp_us: Annotated[int, Meta(ge=0, le=MAX_SEQ)]
@@ -109,7 +110,7 @@ class RememberedRecord(Entry, frozen=True):
 
 
 def met_peers(book: AddressBook, peers: PeerPool) -> list[RememberedPeer]:
-    """Return the peers with a proven address, marking those that the application wants dialled again."""
+    """Return the peers to save: every peer that we have authenticated at a known address."""
     kept = peers.kept
     return [
         RememberedPeer(peer.hex(), str(place), seen_ms, peer in kept)
@@ -118,7 +119,7 @@ def met_peers(book: AddressBook, peers: PeerPool) -> list[RememberedPeer]:
 
 
 def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
-    """Return the application's opinions of peers."""
+    """Return the application's per-peer settings (blocked, pinned, weight) in the form that is saved."""
     return [
         RememberedOpinion(peer.hex(), one.blocked, one.pinned, one.weight)
         for peer, one in opinions.all().items()
@@ -135,7 +136,7 @@ def held_bans(reputation: Reputation, wall_ms: WallMs) -> list[RememberedBan]:
 
 
 def resume_bans(bans: Iterable[RememberedBan], reputation: Reputation, wall_ms: WallMs) -> None:
-    """Restore the bans of the last run, shortened to the longest term in case the clock was set back."""
+    """Restore saved bans. Their remaining time is capped at LONGEST_BAN_S, in case the clock was set back."""
     now, now_ms = anyio.current_time(), wall_ms()
     left_s = {ban: min(LONGEST_BAN_S, (ban.until_ms - now_ms) / MS_PER_S) for ban in bans}
     resumed = ((ban.id, Ban(ban.reason, now + left, ban.count)) for ban, left in left_s.items() if left > 0)
@@ -143,7 +144,7 @@ def resume_bans(bans: Iterable[RememberedBan], reputation: Reputation, wall_ms: 
 
 
 def seen_records(freshness: Freshness) -> list[RememberedRecord]:
-    """Return the newest timestamps that ``freshness`` knows."""
+    """Return the timestamp of each endpoint's newest address record, in the form that is saved."""
     return [RememberedRecord(peer.hex(), stamp_us) for peer, stamp_us in freshness.newest().items()]
 
 
@@ -173,7 +174,7 @@ class _RecordsFile(Struct):
 
 
 class Memory(StateFiles):
-    """The files of topics, peers, opinions, bans and records."""
+    """Loads and saves the files of topics, peers, per-peer settings, bans and record timestamps."""
 
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
@@ -181,14 +182,14 @@ class Memory(StateFiles):
         return file.topics[:MAX_TOPICS] if file else []
 
     def peers(self, now_ms: int) -> list[RememberedPeer]:
-        """Return the remembered peers of the last 30 days."""
+        """Return the saved peers that were seen within the last 30 days."""
         file = self.load(PEERS_FILE, _PeersFile)
-        # A peer seen in the future is kept: otherwise a clock that is behind would make us forget all peers.
+        # Timestamps in the future are accepted, so that a clock that is behind does not discard all peers.
         peers = [peer for peer in file.peers if now_ms - peer.seen_ms < MAX_PEER_AGE_MS] if file else []
         return peers[-MAX_PEERS:]
 
     def opinions(self) -> list[RememberedOpinion]:
-        """Return the stored opinions of peers."""
+        """Return the saved per-peer settings (blocked, pinned, weight)."""
         file = self.load(OPINIONS_FILE, _OpinionsFile)
         return file.opinions[:MAX_OPINIONS] if file else []
 
@@ -198,7 +199,7 @@ class Memory(StateFiles):
         return file.bans[-MAX_RATED:] if file else []
 
     def records(self) -> list[RememberedRecord]:
-        """Return the stored timestamps of records."""
+        """Return the saved timestamp of each endpoint's newest address record."""
         file = self.load(RECORDS_FILE, _RecordsFile)
         return file.records[-MAX_RECORDS:] if file else []
 
@@ -207,11 +208,11 @@ class Memory(StateFiles):
         self.save(TOPICS_FILE, _TopicsFile(VERSION, list(topics)))
 
     def save_peers(self, peers: Iterable[RememberedPeer]) -> None:
-        """Replace the remembered peers (the most recently met last). Raises StorageError on failure."""
+        """Save the newest MAX_PEERS of ``peers``, which must be ordered oldest first. Raises StorageError."""
         self.save(PEERS_FILE, _PeersFile(VERSION, list(peers)[-MAX_PEERS:]))
 
     def save_opinions(self, opinions: Iterable[RememberedOpinion]) -> None:
-        """Replace the opinions of peers. Raises StorageError when the write fails."""
+        """Overwrite the saved per-peer settings. Raises StorageError when the write fails."""
         self.save(OPINIONS_FILE, _OpinionsFile(VERSION, list(opinions)))
 
     def save_bans(self, bans: Iterable[RememberedBan]) -> None:
@@ -219,12 +220,12 @@ class Memory(StateFiles):
         self.save(BANS_FILE, _BansFile(VERSION, list(bans)))
 
     def save_records(self, records: Iterable[RememberedRecord]) -> None:
-        """Replace the timestamps of records, the newest last. Raises StorageError when the write fails."""
+        """Save the last MAX_RECORDS of ``records`` (ordered oldest first). Raises StorageError."""
         self.save(RECORDS_FILE, _RecordsFile(VERSION, list(records)[-MAX_RECORDS:]))
 
 
 class Keeper:
-    """Saves changes every few seconds and at the end, while ``is_on``. Failed writes are logged."""
+    """Periodically saves the node's state to disk while ``is_on`` is true. Failed writes are logged."""
 
     is_on = True
 

@@ -1,4 +1,4 @@
-"""The services that restore the state of the last run and save that of this one."""
+"""The services that restore the node's saved state at start-up and save it while the node runs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from kukuri_sidecar.node.topics.topics import Topics
 
 
 class Restorer(Service):
-    """Gives peers and topics their state of the last run, or of the node that had the last identity."""
+    """Restores the state of peers and topics after a restart or an identity rotation."""
 
     def __init__(self, context: NodeContext, state: StartupState, peers: PeerPool, topics: Topics) -> None:
         self._wall_ms = context.wall_ms
@@ -36,7 +36,7 @@ class Restorer(Service):
         peers.opinions.restore(state.opinions.items())
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Resume the bans, dial the kept peers and join the remembered topics."""
+        """Restore the bans, dial the peers that the application asked for, and rejoin the saved topics."""
         state, peers = self._state, self._peers
         resume_bans(state.bans, peers.reputation, self._wall_ms)
         peers.on_opinion()
@@ -49,7 +49,7 @@ class Restorer(Service):
 
 
 class Autosave(Service):
-    """Saves the state in the profile at intervals and at the end. It has to start after ``Restorer``."""
+    """Saves the node's state periodically and at shutdown. Must be started after ``Restorer``."""
 
     def __init__(
         self,
@@ -82,8 +82,9 @@ class Autosave(Service):
             task_status.started()
 
     async def stop(self, deadline: float) -> None:
-        """Save for the last time, before the topics are left."""
-        if self._has_started:  # else an incomplete list would replace the saved topics
+        """Save a final time, before shutdown makes the node leave its topics."""
+        # After a failed start, the topics may be only partly restored and must not overwrite the file.
+        if self._has_started:
             await self.keeper.save()
             self.keeper.is_on = False
         await self.dht_memory.save(self._dht.saved)

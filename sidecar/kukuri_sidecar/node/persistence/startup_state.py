@@ -1,4 +1,4 @@
-"""What a node starts with, from its profile or from the node that it replaces."""
+"""The initial state of a node: loaded from disk, or taken over from the old node in an identity rotation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """What was found when the profile was opened."""
+    """Facts about the start that ``initialize`` reports; ``locked`` lists fields set by the environment."""
 
     identity: identity.Origin
     locked: tuple[str, ...]
@@ -41,8 +41,9 @@ class StartupState:
     freshness: Freshness
     opinions: Mapping[EndpointId, Opinion]
     bans: Sequence[RememberedBan]
-    dht: Mapping[bool, SavedNode]  # key: is it IPv6?
+    dht: Mapping[bool, SavedNode]  # the saved DHT state per address family; the key is True for IPv6
     topics: Sequence[RememberedTopic]
-    transient_topics: frozenset[str] = frozenset()  # ids of topics that a restart does not restore
-    wanted: tuple[EndpointId, ...] = ()  # peers that the host wants connected
-    kept: tuple[EndpointId, ...] = ()  # peers to dial in every later run too
+    # Ids of the entries in ``topics`` that are joined now but are not saved for the next restart.
+    transient_topics: frozenset[str] = frozenset()
+    wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run
+    kept: tuple[EndpointId, ...] = ()  # peers that the application asked us to dial after every restart

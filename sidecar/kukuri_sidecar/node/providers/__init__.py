@@ -1,4 +1,4 @@
-"""Custom discovery providers: the application, by JSON-RPC, and Python plugins.
+"""Custom discovery providers, implemented by the application over JSON-RPC or by Python plugins.
 
-This package keeps the registered providers and the open questions; node/discovery judges the answers.
+This package tracks the providers and the pending requests to them; node/discovery evaluates the responses.
 """

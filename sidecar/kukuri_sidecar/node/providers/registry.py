@@ -1,4 +1,4 @@
-"""Registry of providers and of their open questions. No question stays open longer than ``PATIENCE_S``."""
+"""Registry of discovery providers and of pending requests to them, which time out after ``PATIENCE_S``."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MAX_PROVIDERS = 8  # each one is asked every question of its kinds
-MAX_QUESTIONS = 256  # open questions of all providers: 64 topics and 8 dials may ask at once
-MAX_ITEMS = 64  # per answer; as many as `topic.join` takes for bootstrap
-MAX_ANSWERS = 64  # per question
-PATIENCE_S = 10.0  # the default timeout of `discovery.resolve`
+MAX_PROVIDERS = 8  # kept small, because each request goes to every provider that handles its kind
+# Maximum number of pending requests over all providers; 64 topics and 8 dials may send requests at once.
+MAX_QUESTIONS = 256
+MAX_ITEMS = 64  # maximum number of peers in one response; equals the bootstrap limit of `topic.join`
+MAX_ANSWERS = 64  # maximum number of partial responses to one request
+PATIENCE_S = 10.0  # timeout of a request to a provider; equals the default of `discovery.resolve`
 
 Ask = Callable[[ProviderRequestEvent], bool]
-"""Passes a question on without waiting; returns False when nothing listens for it."""
+"""Sends a request to a provider without blocking; returns False if the provider is not listening."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +46,10 @@ class _Provider:
 
 @dataclass(slots=True)
 class _Round:
-    """One question to several providers; the caller of ``ask`` reads the answers."""
+    """Collects the responses to one request that was sent to several providers."""
 
-    answers: deque[ProviderAnswer] = field(default_factory=deque)  # at most MAX_ANSWERS per provider
+    # Responses that were not read yet. MAX_ANSWERS limits how many each provider can add.
+    answers: deque[ProviderAnswer] = field(default_factory=deque)
     open: int = 0
     news: anyio.Event = field(default_factory=anyio.Event)
 
@@ -61,7 +63,7 @@ class _Question:
 
 
 class ProviderRegistry(Service):
-    """Registered providers and open questions. All methods must be called on the event loop.
+    """The registered providers and the pending requests to them. Use it only from the event loop.
 
     When a provider is added, removed or changes its kinds, ``on_change`` is called and ``next_change`` is
     set.
@@ -75,7 +77,7 @@ class ProviderRegistry(Service):
         self._last_id = 0
 
     def names(self, kind: ProviderKind) -> tuple[str, ...]:
-        """Return the names of the providers that answer questions of the kind."""
+        """Return the names of the providers that handle requests of this ``kind``."""
         return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -90,10 +92,10 @@ class ProviderRegistry(Service):
     def register(
         self, name: str, kinds: Collection[ProviderKind], ask: Ask
     ) -> tuple[ProviderRequestEvent, ...] | None:
-        """Add a provider, or replace the one of the same name.
+        """Add a provider, replacing any provider of the same name.
 
-        Returns None for a new provider. For a replacement it returns the open questions of the predecessor,
-        which the caller passes to ``repeat``. Raises LimitReached above ``MAX_PROVIDERS``.
+        Returns None if the name is new. Otherwise returns the pending requests of the replaced provider,
+        which the caller resends with ``repeat``. Raises LimitReached above ``MAX_PROVIDERS``.
         """
         is_successor = name in self._providers
         if not is_successor and len(self._providers) >= MAX_PROVIDERS:
@@ -112,20 +114,23 @@ class ProviderRegistry(Service):
         return tuple(owed) if is_successor else None
 
     def adopt(self, other: ProviderRegistry) -> None:
-        """Take over the providers of ``other``, but not its open questions. Request ids are never reused."""
+        """Copy the providers of ``other`` and continue its request ids; do not copy its pending requests."""
         self._providers |= other._providers
         self._last_id = other._last_id
         self._has_changed()
 
     def repeat(self, owed: Iterable[ProviderRequestEvent]) -> None:
-        """Ask a replacement its predecessor's open questions under the same ids; works outside of tasks."""
+        """Resend pending requests to a re-registered provider, with the same ids.
+
+        This may be called from an event loop callback, outside any task.
+        """
         for asked in owed:
             question, provider = self._questions.get(asked.request_id), self._providers.get(asked.provider)
             if question and provider and not provider.ask(asked):
                 self._end(question, _nobody(asked.provider))
 
     def unregister(self, name: str) -> bool:
-        """Remove a provider and fail its open questions; return whether it was registered."""
+        """Remove a provider and fail its pending requests; return whether it was registered."""
         if self._providers.pop(name, None) is None:
             return False
         for question in self._of(name):
@@ -141,10 +146,11 @@ class ProviderRegistry(Service):
         is_last: bool = True,
         failure: SidecarError | None = None,
     ) -> bool:
-        """Take an answer whole or not at all; return False when the question is closed, which is no error.
+        """Accept a provider's response; return False if the request is no longer pending.
 
-        Raises InvalidParams for an id that was never issued, InvalidPeer with the ``index`` of an item that
-        does not answer the question, LimitReached when only the last answer is still accepted.
+        An error rejects the whole response: InvalidParams if the id was never issued, InvalidPeer (with
+        ``index``) if an item does not fit the request, and LimitReached for a non-final response beyond
+        ``MAX_ANSWERS``.
         """
         if not 0 < request_id <= self._last_id:
             raise InvalidParams(
@@ -181,9 +187,9 @@ class ProviderRegistry(Service):
         ticket: str | None = None,
         patience_s: float = PATIENCE_S,
     ) -> AsyncGenerator[ProviderAnswer, None]:
-        """Ask every provider of the kind in parallel; yield answers until each has given its last one.
+        """Send a request to all providers of this ``kind``; yield their responses until all have finished.
 
-        Closing the iterator ends the questions. A provider that does not answer in time counts as failed.
+        Closing the iterator cancels the requests. A provider that exceeds ``patience_s`` counts as failed.
         """
         now = anyio.current_time()
         until = now + patience_s

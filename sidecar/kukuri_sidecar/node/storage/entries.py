@@ -1,4 +1,4 @@
-"""Lists in a file with independent entries: one that cannot be read does not affect the others."""
+"""Decodes the lists in state files entry by entry, so that an invalid entry does not affect the rest."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ _FileT = TypeVar("_FileT", bound=msgspec.Struct)
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One entry of a list."""
+    """Base class of the list entries in a state file."""
 
     def key(self) -> Hashable:
         """Return the entry's unique key within the list. Raises DecodeError for malformed text."""
-        return getattr(self, self.__struct_fields__[0])  # type: ignore[no-any-return] # hexadecimal digits
+        return getattr(self, self.__struct_fields__[0])  # type: ignore[no-any-return] # it is a hex id
 
 
 if TYPE_CHECKING:
-    Entries: TypeAlias = list  # writers pass a plain list
+    Entries: TypeAlias = list  # for mypy it is a plain list, so that callers can pass lists
 else:
 
     class Entries(list[_EntryT]):
-        """The type of such a list in a struct: ``Entry`` or plain values, without duplicates."""
+        """Marks a struct field as a list whose invalid and duplicate entries are dropped on decoding."""
 
 
 def without_unreadable(content: object, type_: type[_FileT]) -> tuple[_FileT, list[str]]:
@@ -38,7 +38,7 @@ def without_unreadable(content: object, type_: type[_FileT]) -> tuple[_FileT, li
 
     def read(type_: type[Entries[Any]], raw: object) -> Entries[Any]:
         if not isinstance(raw, list):
-            raise TypeError("Expected `array`")  # msgspec adds the position
+            raise TypeError("Expected `array`")  # msgspec appends the JSON path to this message
         (entry_type,) = get_args(type_)
         sound: dict[Hashable, tuple[object, object]] = {}
         for value in raw:

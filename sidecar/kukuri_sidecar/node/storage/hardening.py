@@ -5,13 +5,13 @@ from __future__ import annotations
 import logging
 import sys
 
-PR_SET_DUMPABLE = 4  # linux/prctl.h
+PR_SET_DUMPABLE = 4  # from linux/prctl.h
 
 _log = logging.getLogger(__name__)
 
 
 def harden() -> None:
-    """Disable core dumps and debuggers, only in the frozen program, as developers need both.
+    """Disable core dumps and debugger access in the frozen build; a run from source keeps both.
 
     Python cannot wipe memory: root and the owner of the application's process can still read the key.
     """

@@ -54,7 +54,7 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
     if loaded is not None and loaded.version == IDENTITY_VERSION:
         with suppress(ValueError):
             return SecretKey(bytes.fromhex(loaded.secret_key_hex)), "loaded"
-    # Not within an ``except`` block: the exception's text, or a traceback's locals, might quote the secret.
+    # Raise outside any ``except`` block, because a chained exception or its locals might reveal the secret.
     any_version = _decode(data, _AnyVersion)
     if any_version is not None and any_version.version != IDENTITY_VERSION:
         raise IdentityCorrupt(f"{IDENTITY_FILE} has version {any_version.version}; this release reads only 1")
@@ -71,7 +71,7 @@ class KeySearch:
         self._bits = pow_bits
 
     def run(self) -> SecretKey:
-        """Return the first key with enough bits, or the last one tried when the search is over."""
+        """Generate keys until one has enough proof of work. If ``is_over`` is set, return any key."""
         while True:
             secret = SecretKey(os.urandom(SEED_BYTES))
             if self.is_over or proof_bits(secret.endpoint_id) >= self._bits:
@@ -81,8 +81,8 @@ class KeySearch:
 def replace(profile: Profile | None, secret: SecretKey) -> None:
     """Replace the profile's key, if there is a profile; the old key is lost.
 
-    Fields that newer versions have written are kept. Raises StorageError; then the file holds the old key, or
-    the new one if only the last step failed. Blocks on the disk.
+    Fields written by newer versions are kept. Blocks on the disk. After a StorageError the file holds the old
+    key, unless only the final directory fsync failed.
     """
     if profile is not None:
         before = _decode(profile.read(IDENTITY_FILE) or b"{}", dict[str, object]) or {}
@@ -98,7 +98,7 @@ def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:
 
 
 def choose(seed: bytes | None, profile: Profile | None) -> tuple[SecretKey, Origin]:
-    """Take the application's key, else the profile's, else one for this run. A profile blocks on the disk.
+    """Return the key for ``seed`` if given, else the profile's key (blocking I/O), else an ephemeral key.
 
     The application's key is not written to disk: the application keeps it in its own keychain.
     """

@@ -1,8 +1,9 @@
 """The JSON files in which a profile keeps state.
 
-The files are small and readable only by their owner, as topics have secrets. They are caches: a damaged entry
-is left out, and a file damaged as a whole is started anew; both are reported, and the old file is kept aside.
-Fields of newer versions are preserved. The identity is stored elsewhere.
+The files are small, and only their owner can read them, because they contain topic secrets. They are treated
+as caches: a damaged entry is skipped, and an unreadable file is replaced. Both cases cause a warning, and the
+original is kept as ``*.corrupt``. Fields written by newer versions are preserved. The secret key is stored
+elsewhere.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.profile import Profile, aside
 from kukuri_sidecar.node.storage.unknown_fields import strangers, with_strangers
 
-VERSION: Literal[1] = 1  # of every file; files of other versions are not read
+VERSION: Literal[1] = 1  # the format version of all state files; other versions are not read
 HexId: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 _log = logging.getLogger(__name__)
@@ -32,7 +33,8 @@ class StateFiles:
         self._profile = profile
         self._written: dict[str, bytes] = {}
         self._strangers: dict[str, dict[str, object]] = {}
-        self._damaged: set[str] = set()  # partly damaged files, copied before the next write
+        # Names of files with invalid entries. Each is backed up before it is next overwritten.
+        self._damaged: set[str] = set()
         self.warnings: list[str] = []
 
     def load(self, name: str, type_: type[_FileT]) -> _FileT | None:

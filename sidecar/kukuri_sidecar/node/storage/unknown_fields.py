@@ -1,4 +1,4 @@
-"""Preserves fields that only newer versions know: set apart when a file is read, put back when it is written.
+"""Preserves JSON fields that a newer release wrote, when this release reads and rewrites a file.
 
 Works on plain JSON values and msgspec structs. Entries of a list are matched by their first field, an id.
 """
@@ -13,9 +13,10 @@ Json: TypeAlias = Any  # any JSON value
 
 
 def strangers(raw: Json, known: object) -> dict[str, Json]:
-    """Return the members of ``raw`` for which ``known``, the struct decoded from it, has no field.
+    """Return the fields of the JSON object ``raw`` that its decoded struct ``known`` does not declare.
 
-    Those of a nested struct are stored under its field, those of a list of structs under field and id.
+    Unknown fields of a nested struct are at ``result[field]``; for a list of structs they are at
+    ``result[field][entry id]``.
     """
     if not isinstance(known, msgspec.Struct) or not isinstance(raw, dict):
         return {}
@@ -33,7 +34,7 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
 
 
 def with_strangers(value: Json, found: dict[str, Json]) -> Json:
-    """Add what ``strangers`` found to ``value``, the struct as plain JSON; removed entries are skipped."""
+    """Merge the unknown fields in ``found`` back into the JSON ``value``, skipping deleted list entries."""
     if isinstance(value, list):
         return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]
     if not isinstance(value, dict):

@@ -10,10 +10,10 @@ if sys.platform == "win32":
     import ctypes
     from ctypes import byref, wintypes
 
-    CURRENT_PROCESS_TOKEN = -4  # winnt.h, GetCurrentProcessToken
-    TOKEN_USER = 1  # winnt.h, TOKEN_INFORMATION_CLASS
-    DACL_SECURITY_INFORMATION = 4  # winnt.h
-    SDDL_REVISION_1 = 1  # sddl.h
+    CURRENT_PROCESS_TOKEN = -4  # the pseudo handle that GetCurrentProcessToken returns (winnt.h)
+    TOKEN_USER = 1  # a value of the enum TOKEN_INFORMATION_CLASS (winnt.h)
+    DACL_SECURITY_INFORMATION = 4  # from winnt.h
+    SDDL_REVISION_1 = 1  # from sddl.h
 
     _advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
 
@@ -23,9 +23,10 @@ if sys.platform == "win32":
 
     @cache
     def _ours_alone() -> ctypes.c_void_p:
-        """Return a security descriptor that stays valid as long as the process.
+        """Return a security descriptor that grants access only to the current user. It is never freed.
 
-        It names the user instead of the file's owner, which is a whole group after a start as administrator.
+        It names the user, not the file's owner, because an elevated process creates files that are owned by
+        the whole Administrators group.
         """
         found, size = ctypes.create_string_buffer(256), wintypes.DWORD()
         token = wintypes.HANDLE(CURRENT_PROCESS_TOKEN)

@@ -1,7 +1,7 @@
 """The JSON-RPC methods with their params and results, one module for each group.
 
-A method's docstring is public documentation, which ``rpc.schema`` copies. Before the first answer only those
-methods are imported that are served before ``initialize``; the others are loaded with the node.
+A method's docstring is public documentation, which ``rpc.schema`` copies. For a fast start, only the methods
+that work before ``initialize`` are imported at first; the rest are imported together with the node.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class _NotLoaded:
-    """Stands for a method that needs the node; until ``load`` has run, requests for it are refused."""
+    """Placeholder for a method that ``load`` has not imported yet; calling it raises NotInitialized."""
 
     early = is_plain = False
 
@@ -67,7 +67,7 @@ METHODS: dict[str, Handler] = {**_EARLY, **dict.fromkeys(_LATE, _NotLoaded())}
 
 @cache
 def contract() -> dict[str, Method]:
-    """Import and return all methods, in the order of the reference."""
+    """Import and return all methods, in the order in which the API reference lists them."""
     from kukuri_sidecar.rpc.methods import (
         configuration,
         discovery,
@@ -107,5 +107,5 @@ def contract() -> dict[str, Method]:
 
 
 def load() -> None:
-    """Make every method callable. This takes a few milliseconds: call it in a thread."""
+    """Import the remaining methods into ``METHODS``. This takes a few milliseconds: call it in a thread."""
     METHODS.update(contract())

@@ -18,7 +18,7 @@ class ConfigGetResult(Result):
     """The configuration in force."""
 
     config: Annotated[
-        dict[str, Any],  # Any: JSON, what node.context.config holds; its schema is config.schema.json
+        dict[str, Any],  # the values are JSON, as described by config.schema.json
         Meta(
             description="Every configuration field with its value in force, nested as in "
             "`config.schema.json`."
@@ -46,7 +46,7 @@ class ConfigSetParams(Params):
     """Params of `config.set`."""
 
     patch: Annotated[
-        dict[str, Any],  # Any: as in `initialize`
+        dict[str, Any],  # the values are arbitrary JSON here; the node validates them
         Meta(
             description="The fields to change, nested as in `initialize`. `null` removes the application's "
             "own value, so that the value of the next lower layer or the default applies."

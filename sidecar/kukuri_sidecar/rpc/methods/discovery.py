@@ -1,4 +1,4 @@
-"""Methods to find endpoints, to publish our record, and to describe what that discloses."""
+"""RPC methods to look up endpoints, to publish our own addresses, and to list what the node discloses."""
 
 from __future__ import annotations
 

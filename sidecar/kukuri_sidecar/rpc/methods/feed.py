@@ -1,4 +1,4 @@
-"""Methods to subscribe to events. They are served in every state, so they are loaded first."""
+"""RPC methods to subscribe to events. They work before ``initialize``, so they are imported at start-up."""
 
 from __future__ import annotations
 

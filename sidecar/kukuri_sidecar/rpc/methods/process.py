@@ -1,4 +1,4 @@
-"""Methods to start, stop and check the process. They are served in every state, so they are loaded first."""
+"""RPC methods to start, stop and ping the process. They work without a node and are imported at start-up."""
 
 from __future__ import annotations
 
@@ -64,9 +64,7 @@ class InitializeParams(Params):
         ),
     ] = None
     config: Annotated[
-        dict[
-            str, Any
-        ],  # Any: JSON, validated by node.context.config, which names the field in its own errors
+        dict[str, Any],  # the values are arbitrary JSON here; the node validates them
         Meta(
             description="Configuration fields that should not have their default value, nested as in "
             "`config.schema.json`."

@@ -1,4 +1,4 @@
-"""Methods for discovery providers of the application: it gets questions as events and answers them."""
+"""RPC methods that let the application act as a discovery provider, which gets its requests as events."""
 
 from __future__ import annotations
 

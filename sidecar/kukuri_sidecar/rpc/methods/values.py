@@ -1,4 +1,4 @@
-"""Conversions between JSON values and node values that several methods use."""
+"""Helpers that the RPC methods share to convert between JSON values and the node's types."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ MS_PER_S = 1000
 
 
 def literal(value: str | None) -> Any:
-    """Convert a node enum's value for a Literal field. Any: a test compares the enums with the Literals."""
+    """Convert a StrEnum member to a plain string, for a field with a Literal type.
+
+    The return type Any bypasses mypy; a test checks instead that the enums and the Literals match.
+    """
     return None if value is None else str(value)
 
 
 def text(value: object | None) -> str | None:
-    """Convert a value that may be absent to text."""
+    """Return ``str(value)``, or None if the value is None."""
     return None if value is None else str(value)
 
 
@@ -34,7 +37,7 @@ def invalid(path: str, reason: str) -> InvalidParams:
 
 
 def read_peer(text: str, index: int | None = None) -> PeerHint:
-    """Parse a peer; ``index`` is its position in a list. Raises InvalidPeer."""
+    """Parse an endpoint id, ``id@host:port`` or ticket. Raises InvalidPeer, which reports ``index``."""
     from kukuri_sidecar.wire.ticket import parse_peer
 
     try:
@@ -57,7 +60,7 @@ def read_endpoint_id(text: str) -> EndpointId:
 
 
 def read_topic_id(text: str, path: str) -> TopicId:
-    """Parse the param at ``path``. Raises InvalidParams."""
+    """Parse a hex topic id. Raises InvalidParams, which names ``path`` as the invalid param."""
     from kukuri_sidecar.wire.ids import TopicId
 
     try:
