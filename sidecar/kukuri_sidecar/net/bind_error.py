@@ -1,4 +1,4 @@
-"""Errors of binding a socket, in the same words on every system: Windows translates its own texts."""
+"""Socket bind errors with the same English text on every system, because Windows localises its messages."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ _TEXTS = {errno.EADDRINUSE: IN_USE, errno.EADDRNOTAVAIL: "Cannot assign requeste
 
 
 def bind_error(exc: OSError, name: object) -> OSError:
-    """Return the system's error with ``name``, an address or a link, as ``filename``."""
+    """Return a copy of ``exc`` whose ``filename`` is ``name``, the address or interface being bound."""
     code = exc.errno
-    # Another program or Windows itself has reserved the port.
+    # Windows reports EACCES when another program, or Windows itself, has reserved the port.
     if sys.platform == "win32" and code == errno.EACCES:
         code = errno.EADDRINUSE
     return OSError(code, _TEXTS.get(code or 0, exc.strerror), str(name))

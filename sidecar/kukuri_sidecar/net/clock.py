@@ -6,10 +6,11 @@ import time
 from collections.abc import Callable
 from math import ceil, inf, isfinite
 
-MAX_DRIFT_MS = 100.0  # up to this drift, the same moment always gives the same number
+# ``Instants`` keeps its offset between the monotonic and the wall clock until they drift by more than this.
+MAX_DRIFT_MS = 100.0
 
 WallMs = Callable[[], int]
-"""Returns Unix time in whole milliseconds. For records, envelopes and the host; never for timers."""
+"""A function that returns Unix time in milliseconds. Use it for timestamps, never for timers."""
 
 
 def wall_ms() -> int:
@@ -20,19 +21,20 @@ def wall_ms() -> int:
 def whole_ms(moment: float) -> float:
     """Round a time of the monotonic clock up to a whole millisecond, for ``CancelScope``.
 
-    uvloop's clock has whole milliseconds only. It wakes a scope up to half a millisecond early, and anyio
-    then spins until the deadline: 0.65 ms of CPU time for each.
+    uvloop's clock counts whole milliseconds, so a finer deadline fires up to half a millisecond early. anyio
+    then busy-waits until the deadline, which costs 0.65 ms of CPU time per timer.
     """
     if not isfinite(moment):
         return moment
-    at_ms = ceil(moment * 1000)  # the product may be rounded down
+    # Floating-point rounding can leave this just below ``moment``; the next line corrects that.
+    at_ms = ceil(moment * 1000)
     return at_ms / 1000 if at_ms / 1000 >= moment else (at_ms + 1) / 1000
 
 
 class Instants:
-    """Converts monotonic times to Unix milliseconds; the same time always gives the same number.
+    """Converts monotonic times to Unix milliseconds with a cached offset, so that results are repeatable.
 
-    The clocks drift apart (NTP, suspend): beyond ``MAX_DRIFT_MS`` the numbers follow the wall clock.
+    The offset is updated when the two clocks have drifted apart (NTP, suspend) by more than ``MAX_DRIFT_MS``.
     """
 
     def __init__(self, wall_ms: WallMs) -> None:
@@ -40,12 +42,12 @@ class Instants:
         self._offset_ms = -inf
 
     def at_ms(self, moment: float, now: float) -> int:
-        """Return the Unix time of ``moment``, a finite monotonic time in seconds; ``now`` is the present."""
+        """Convert ``moment`` to Unix milliseconds. Both arguments are finite monotonic times in seconds."""
         offset_ms = self._wall_ms() - 1000 * now
         if abs(offset_ms - self._offset_ms) > MAX_DRIFT_MS:
             self._offset_ms = offset_ms
         return round(self._offset_ms + 1000 * moment)
 
     def date_ms(self, moment: float | None, now: float) -> int | None:
-        """Return the same as ``at_ms``; None when the moment never comes."""
+        """Convert the monotonic time ``moment`` to Unix milliseconds; None if it is None or infinite."""
         return None if moment is None or moment == inf else self.at_ms(moment, now)

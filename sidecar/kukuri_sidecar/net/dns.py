@@ -1,7 +1,7 @@
-"""Lookup of records by DNS, as iroh does: staggered queries to all servers, the first answer counts.
+"""DNS client that, like iroh, sends staggered queries to all servers and uses the first answer.
 
-Each query has its own socket, and so a random port beside its random id: an attacker has to guess both to
-forge an answer. Its content is not trusted in any case. Only our own decoder, with its limits, reads it.
+Each query has its own socket, so an attacker must guess both the source port and the query id to forge an
+answer. Answers are still treated as untrusted, and are parsed only by our own size-limited decoder.
 """
 
 from __future__ import annotations
@@ -33,11 +33,14 @@ from kukuri_sidecar.wire.dns_query import Rcode, encode_question
 if TYPE_CHECKING:
     from kukuri_sidecar.net.udp import Address
 
-STARTS_S = (0.0, 0.2, 0.3, 0.6, 1.0, 2.0, 3.0)  # iroh 1.4.1 address_lookup/dns.rs DNS_STAGGERING_MS
-JITTER = 0.2  # iroh-dns src/dns.rs MAX_JITTER_PERCENT
-TCP_FROM_S = 1.0  # if UDP has brought no answer by then, a firewall may still let TCP through
+# A lookup sends one query after each of these delays (iroh 1.4.1 address_lookup/dns.rs DNS_STAGGERING_MS).
+STARTS_S = (0.0, 0.2, 0.3, 0.6, 1.0, 2.0, 3.0)
+# Each delay varies randomly by up to this fraction (iroh-dns src/dns.rs MAX_JITTER_PERCENT).
+JITTER = 0.2
+# Queries switch to TCP after this long without a UDP answer, because a firewall may block only UDP.
+TCP_FROM_S = 1.0
 
-_LENGTH_BYTES = 2  # RFC 1035 section 4.2.2
+_LENGTH_BYTES = 2  # over TCP, each DNS message has a length prefix (RFC 1035 section 4.2.2)
 
 
 async def look_up_txt(
@@ -76,7 +79,7 @@ async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float
 
 
 class _LookUp:
-    """Lookup of one name, with all servers in turn."""
+    """One DNS lookup: sends staggered queries for a name to the servers in round-robin order."""
 
     def __init__(
         self, name: str, type_: int, servers: Sequence[Address], timeout_s: float, rng: Rng, tally: Tally
@@ -88,13 +91,15 @@ class _LookUp:
         self._rng = rng
         self._tally = tally
         self._has_udp = False
-        self.is_answered = False  # by at least one server, with or without records
+        self.is_answered = False  # True once any server has answered, even with "no such record"
         self.found: DnsMessage | None = None
-        self.failures: dict[str, str] = {}  # server -> reason, for servers without an answer so far
-        self._final: set[Address] = set()  # servers whose answer will not change
+        # Maps the IP address of each server whose last query failed to the reason.
+        self.failures: dict[str, str] = {}
+        # These servers gave a definitive negative answer and are not queried again.
+        self._final: set[Address] = set()
 
     async def run(self, *, until_first: bool = False) -> _LookUp:
-        """Ask and return the finished lookup. ``until_first``: an answer without records ends it too."""
+        """Run the lookup and return ``self``. With ``until_first``, a negative answer also ends it."""
         async with anyio.create_task_group() as tasks:
             for index, start_s in enumerate(STARTS_S):
                 tasks.start_soon(self._ask, index, start_s, tasks.cancel_scope, until_first)
@@ -103,7 +108,7 @@ class _LookUp:
     async def _ask(
         self, index: int, start_s: float, everything: anyio.CancelScope, until_first: bool
     ) -> None:
-        """Query the server whose turn it is; cancel ``everything`` when no other answer can matter."""
+        """Query one server after ``start_s``; if that settles the lookup, cancel the other queries."""
         await anyio.sleep(start_s * (1 + JITTER * (2 * self._rng.random() - 1)))
         server = self._servers[index % len(self._servers)]
         if server in self._final:
@@ -113,7 +118,7 @@ class _LookUp:
                 message = await self._exchange(server, by_tcp=start_s >= TCP_FROM_S and not self._has_udp)
         except TimeoutError:
             self.failures[server[0]] = "timeout"
-        except ConnectionError:  # Windows reports a refused UDP packet as a reset connection
+        except ConnectionError:  # this includes ECONNRESET, Windows' error for a closed UDP port
             self.failures[server[0]] = "Connection refused"
         except (OSError, anyio.EndOfStream, anyio.IncompleteRead, anyio.BrokenResourceError) as exc:
             self.failures[server[0]] = getattr(exc, "strerror", None) or "connection closed"
@@ -148,7 +153,7 @@ class _LookUp:
         if not by_tcp:
             try:
                 message = await self._by_udp(server, question, id_)
-            except PermissionError:  # a local firewall forbids UDP
+            except PermissionError:  # a local firewall blocks UDP, so fall back to TCP
                 pass
             else:
                 self._has_udp = True
@@ -171,7 +176,7 @@ class _LookUp:
                 try:
                     message = decode_message(udp.recv(MAX_MESSAGE_BYTES + 1))
                 except (DecodeError, BlockingIOError):
-                    continue  # perhaps forged: the genuine answer may still come
+                    continue  # a malformed datagram may be forged, so keep waiting for the real answer
                 if self._answers(message, id_):
                     return message
 

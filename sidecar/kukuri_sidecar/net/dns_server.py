@@ -1,4 +1,4 @@
-"""DNS server on one port, by UDP and by TCP."""
+"""DNS server that listens on the same port number for UDP and TCP."""
 
 from __future__ import annotations
 
@@ -14,18 +14,20 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 _log = logging.getLogger(__name__)
 
-MAX_ANSWERING = 256  # UDP queries in progress; further ones are dropped, and the client repeats them
-MAX_CONNECTIONS = 64  # TCP connections; further ones are closed at once
-TCP_S = 5.0  # time for a query to arrive and its answer to be sent
-PORT_ATTEMPTS = 16  # on a busy machine one port in ten is taken
-_LENGTH_BYTES = 2  # RFC 1035 section 4.2.2
+# Limit on UDP queries handled at once. Further queries are dropped, and their clients retry.
+MAX_ANSWERING = 256
+MAX_CONNECTIONS = 64  # TCP connections beyond this number are closed at once
+TCP_S = 5.0  # timeout for reading one TCP query and sending its answer
+# How often to try for a port that is free for both UDP and TCP; on a busy machine one in ten is taken.
+PORT_ATTEMPTS = 16
+_LENGTH_BYTES = 2  # over TCP, each DNS message has a length prefix (RFC 1035 section 4.2.2)
 
 Answer = Callable[[bytes, str, bool], Awaitable[bytes | None]]
-"""Takes a message, the client's IP address and whether it came by UDP; returns None for no answer."""
+"""Query handler: takes (query, client IP address, arrived over UDP); returns the reply, or None for none."""
 
 
 class DnsServer:
-    """DNS server on one port, for both transports."""
+    """Serves DNS over UDP and TCP on the same port number."""
 
     def __init__(self, bind: SocketAddr, answer: Answer) -> None:
         self._bind = bind
@@ -36,7 +38,7 @@ class DnsServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Bind and return the address; call ``run`` next. OSError when the address is taken or not ours."""
+        """Bind and return the address; call ``run`` next. Raises OSError if it is in use or not local."""
         for attempts_left in reversed(range(PORT_ATTEMPTS)):
             self._udp = UdpSocket(self._bind, UdpCounters())
             host, port = self._udp.address
@@ -68,7 +70,7 @@ class DnsServer:
         try:
             if answer := await self._answer(data, asker[0], True):
                 self._udp.send(answer, asker)
-        except Exception:  # an error in one query must not end the others
+        except Exception:  # an error in one query must not stop the server
             _log.exception("a question has no answer")
         finally:
             self._answering -= 1
@@ -89,7 +91,7 @@ class DnsServer:
                             return
                         await stream.send(len(answer).to_bytes(_LENGTH_BYTES, "big") + answer)
             except (TimeoutError, anyio.IncompleteRead, anyio.BrokenResourceError, anyio.ClosedResourceError):
-                pass  # the client is done or too slow
+                pass  # the client disconnected or timed out
             except Exception:
                 _log.exception("a question has no answer")
             finally:

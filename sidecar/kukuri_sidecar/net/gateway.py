@@ -8,11 +8,11 @@ import sys
 from pathlib import Path
 
 ROUTES = Path("/proc/net/route")
-ANY_PORT = 9  # connecting a UDP socket sends nothing
+ANY_PORT = 9  # the port is arbitrary, because connecting a UDP socket sends no packet
 
 
 def find_gateway() -> tuple[str, str] | None:
-    """Return the gateway's address and our own address towards it; None without a gateway.
+    """Return the gateway's IP address and the local IP address that reaches it; None without a gateway.
 
     Takes well under a millisecond.
     """
@@ -39,7 +39,7 @@ def _default_gateway() -> str | None:
         return default_gateway()
     try:
         return parse_routes(ROUTES.read_text())
-    except OSError:  # some sandboxes forbid it
+    except OSError:  # some sandboxes forbid reading /proc
         return None
 
 

@@ -1,7 +1,7 @@
-"""Resolution of host names by the system's resolver, in threads of our own.
+"""Resolves host names with the system's ``getaddrinfo``, in worker threads.
 
-The loop's own resolver is not used: libuv looks up two names at a time, and a dead DNS server would block
-both for many seconds.
+The event loop's resolver is avoided: libuv runs only two lookups at a time, so an unresponsive DNS server
+would stall all other lookups for many seconds.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.dns import look_up_ips
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
-RESOLVE_TIMEOUT_S = 3.0  # the default of the setting dns.timeout_ms
+RESOLVE_TIMEOUT_S = 3.0  # same as the default of the configuration field dns.timeout_ms
 MAX_ADDRESSES_PER_NAME = 8
-FALLBACK_TIMEOUT_S = 1.5  # both lookups together stay below the 5 s in which an HTTP client must connect
+# The system lookup plus this fallback lookup must fit into the HTTP client's 5 s connect timeout.
+FALLBACK_TIMEOUT_S = 1.5
 PRIVATE_SUFFIXES = (
     ".local",
     ".localhost",
@@ -39,7 +40,7 @@ _fallback: list[SocketAddr] = []
 
 
 def use_fallback(resolvers: Sequence[SocketAddr]) -> None:
-    """Set the resolvers to ask when the system's has failed; like that one, they serve the whole process."""
+    """Set, for the whole process, the DNS servers to query when the system resolver fails."""
     _fallback[:] = resolvers
 
 
@@ -67,13 +68,15 @@ async def _ask_fallback(name: str) -> list[str]:
     if not _fallback or "." not in name or name.endswith((".", *PRIVATE_SUFFIXES)):
         return []
     try:
-        HostPort.parse(f"{name}:53")  # the host of a peer's relay URL may be no valid DNS name
+        # Validate the name, because it may come from a relay URL that a peer sent.
+        HostPort.parse(f"{name}:53")
     except DecodeError:
         return []
     found = await look_up_ips(name, tuple(_fallback), timeout_s=FALLBACK_TIMEOUT_S, rng=SystemRandom())
     return [str(ipaddress.ip_address(ip)) for ip in found]
 
 
-async def _getaddrinfo(host: HostPort) -> list[Any]:  # Any: as the socket module declares addresses
+# The items are typed Any because the shape of a socket address depends on its family.
+async def _getaddrinfo(host: HostPort) -> list[Any]:
     ask = partial(socket.getaddrinfo, host.host, host.port, type=socket.SOCK_DGRAM)
     return await to_thread.run_sync(ask, abandon_on_cancel=True)

@@ -1,8 +1,8 @@
 """HTTP(S) client for one server, directly or through a proxy, with limits on time and size.
 
-httpcore implements the protocol. It takes 20 ms and 2 MiB, so it is imported in a thread with the first
-request. Certificates are checked by the system's rules (truststore): a company's own authority is accepted,
-and there is no list of ours that could become outdated.
+httpcore implements the protocol. Importing it takes 20 ms and 2 MiB, so that happens in a thread at the first
+request. Certificates are verified against the system's trust store (truststore), so corporate CAs work and we
+ship no CA bundle that could become outdated.
 """
 
 from __future__ import annotations
@@ -26,10 +26,13 @@ if TYPE_CHECKING:
 
     import httpcore
 
-MAX_BODY_BYTES = 4_096  # four times the largest pkarr packet; a relay never answers more
-MAX_CONNECTIONS = 8  # to one server
-KEEP_ALIVE_S = 360.0  # iroh publishes every 5 min: the next request finds the connection open
-REUSE_PATIENCE_S = 2.0  # for a GET on an idle connection, which a NAT may have forgotten
+# Default limit on a response body: about four times the largest packet that a pkarr relay returns.
+MAX_BODY_BYTES = 4_096
+MAX_CONNECTIONS = 8  # size of the connection pool for each server
+# Idle connections outlast iroh's 5-minute republish interval, so the next publish can reuse them.
+KEEP_ALIVE_S = 360.0
+# A GET on a reused connection is retried on a new one after this long, as the NAT mapping may have expired.
+REUSE_PATIENCE_S = 2.0
 CONNECT_TIMEOUT_S = 5.0
 
 
@@ -46,7 +49,7 @@ class HttpClient:
     """Client of one server; connections stay open between requests."""
 
     def __init__(self, url: str, proxy_url: str | None, max_body_bytes: int = MAX_BODY_BYTES) -> None:
-        """``url`` is http or https, with or without a path; ``proxy_url`` is the same without a path."""
+        """Both URLs are http or https; ``url`` may include a path, ``proxy_url`` may not."""
         self._max_body_bytes = max_body_bytes
         self._url = url.rstrip("/")
         self._proxy_url = proxy_url
@@ -90,7 +93,7 @@ class HttpClient:
     async def _exchange(
         self, method: str, path: str, body: bytes, headers: Iterable[tuple[str, str]]
     ) -> HttpAnswer:
-        assert self._pool is not None  # noqa: S101 - request() opened it
+        assert self._pool is not None  # noqa: S101 - request() has created the pool
         async with self._pool.stream(
             method,
             f"{self._url}/{path}",
@@ -116,7 +119,7 @@ class HttpClient:
 def open_pool(
     backend: httpcore.AsyncNetworkBackend, context: ssl.SSLContext | None, proxy_url: str | None
 ) -> httpcore.AsyncConnectionPool:
-    """Return a connection pool with what ``load_client`` has loaded, through the proxy if there is one."""
+    """Create a connection pool from the results of ``load_client``, using ``proxy_url`` if it is set."""
     import httpcore
 
     proxy = None
@@ -143,7 +146,7 @@ def needs_tls(url: str, proxy_url: str | None) -> bool:
 
 @cache
 def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import what requests need, and read the system's certificates; once, in a thread."""
+    """Import httpcore and return its network backend and a TLS context. Blocks, so call it in a thread."""
     import httpcore
 
     context = None
@@ -155,13 +158,13 @@ def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLCo
         context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
     class Backend(httpcore.AnyIOBackend):
-        """Resolves names in our own threads."""
+        """An httpcore backend that resolves host names in worker threads, not with the loop's resolver."""
 
         async def connect_tcp(
             self,
             host: str,
             port: int,
-            timeout: float | None = None,  # noqa: ASYNC109 - httpcore's interface
+            timeout: float | None = None,  # noqa: ASYNC109 - httpcore dictates this parameter
             *_: Any,
             **__: Any,
         ) -> httpcore.AsyncNetworkStream:

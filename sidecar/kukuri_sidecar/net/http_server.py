@@ -20,10 +20,10 @@ from kukuri_sidecar.wire.http_date import encode_http_date
 
 _log = logging.getLogger(__name__)
 
-MAX_CONNECTIONS = 512  # a connection takes 20 KiB; further ones are closed at once
-MAX_HEADER_BYTES = 8_192  # as most servers
-IDLE_S = 75.0  # as nginx: between two requests
-REQUEST_S = 10.0  # for a request to arrive, and for its response to be sent
+MAX_CONNECTIONS = 512  # connections beyond this number are closed at once; each takes 20 KiB
+MAX_HEADER_BYTES = 8_192  # most HTTP servers have the same limit
+IDLE_S = 75.0  # keep-alive timeout between two requests, the same as nginx's default
+REQUEST_S = 10.0  # timeout for reading a request and sending its response
 READ_BYTES = 4_096
 
 
@@ -43,15 +43,15 @@ class HttpRequest:
 
 @dataclass(frozen=True, slots=True)
 class HttpReply:
-    """A response; its Content-Length is added."""
+    """An HTTP response. The server adds the Content-Length header."""
 
     status: int
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
     take_over: TakeOver | None = None
-    """With status 101: takes over the stream and the data read so far.
+    """Handler of the upgraded connection after status 101; gets the stream and any bytes already buffered.
 
-    The stream is closed when it returns.
+    The server closes the stream when the handler returns.
     """
 
 
@@ -77,7 +77,7 @@ class HttpServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Bind and return the address; call ``run`` next. OSError when the address is taken or not ours."""
+        """Bind and return the address; call ``run`` next. Raises OSError if it is in use or not local."""
         self._listener = await anyio.create_tcp_listener(
             local_host=self._bind.host, local_port=self._bind.port
         )
@@ -167,7 +167,8 @@ async def _send(
     has_body: bool = True,
     close: bool = False,
 ) -> None:
-    headers = {**reply.headers, "date": encode_http_date(wall_ms() // 1000)}  # RFC 9110 section 6.6.1
+    # RFC 9110 section 6.6.1 requires a Date header from servers that have a clock.
+    headers = {**reply.headers, "date": encode_http_date(wall_ms() // 1000)}
     if reply.status not in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED):
         headers["content-length"] = str(len(reply.body))
     if close:
@@ -182,5 +183,5 @@ async def _send(
 
 
 def _encoded(headers: dict[str, str]) -> list[tuple[bytes, bytes]]:
-    """Encode headers as Latin-1: h11 accepts only ASCII in text, but some responses echo their request."""
+    """Encode headers as Latin-1 bytes: h11 rejects non-ASCII strings, which echoed request data may hold."""
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()]

@@ -1,4 +1,4 @@
-"""IP addresses of this machine and the links that they belong to."""
+"""The network interfaces of this machine and their IP addresses."""
 
 from __future__ import annotations
 
@@ -26,26 +26,26 @@ class Link:
     addresses: tuple[Interface, ...]
 
     def reaches(self, host: str) -> bool:
-        """Return whether an IP address is on this link; its scope is ignored."""
+        """Return whether the IP address ``host`` is in a subnet of this interface, ignoring its scope id."""
         ip = ipaddress.ip_address(host.partition("%")[0])
         return any(ip in address.network for address in self.addresses)
 
 
 def links() -> tuple[Link, ...]:
-    """Return every interface that has an address, loopback included, by index.
+    """Return every interface that has an address, loopback included, sorted by interface index.
 
-    Takes well under a millisecond (getifaddrs). Empty when the system does not tell.
+    Takes well under a millisecond (getifaddrs). The result is empty if the system call fails.
     """
     if sys.platform == "win32":
         from kukuri_sidecar.net import ip_helper
 
         found = ip_helper.links()
     else:
-        import ifaddr  # not needed before the node runs
+        import ifaddr  # imported late to keep start-up fast
 
         try:
             found = [(one.name, one.index or 0, list(map(_text, one.ips))) for one in ifaddr.get_adapters()]
-        except OSError:  # some sandboxes forbid it
+        except OSError:  # some sandboxes forbid listing interfaces
             return ()
     links = (
         Link(name, index, tuple(map(ipaddress.ip_interface, texts))) for name, index, texts in found if texts
@@ -54,11 +54,11 @@ def links() -> tuple[Link, ...]:
 
 
 def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
-    """Return the unicast addresses that others can dial, IPv4 first: no loopback, nothing link-local.
+    """Return the unicast addresses that peers can dial, IPv4 first, without loopback and link-local ones.
 
-    If there are no others, link-local IPv4 addresses count, as in iroh: two machines on one cable have only
-    those. An IPv6 address that reveals the MAC address is left out when we have another one in the same
-    network.
+    If that leaves nothing, link-local IPv4 addresses are returned, as in iroh: two directly cabled machines
+    have no other address. An IPv6 address that reveals the MAC address is left out if we have an address in
+    the same /64 that does not.
     """
     ips = {address.ip for link in links for address in link.addresses}
     ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}

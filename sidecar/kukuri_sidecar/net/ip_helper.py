@@ -10,23 +10,25 @@ from collections.abc import Iterator
 from ctypes import POINTER, Structure, c_char_p, c_int32, c_uint8, c_uint32, c_uint64, c_void_p, c_wchar_p
 from typing import Any
 
-_IS_UP = 1  # IfOperStatusUp
-_BUFFER_BYTES = 15_000  # first size to try, by Microsoft's documentation of GetAdaptersAddresses
+_IS_UP = 1  # IfOperStatusUp in the Windows API: the adapter is connected
+_BUFFER_BYTES = 15_000  # the initial buffer size that Microsoft recommends for GetAdaptersAddresses
 _OVERFLOW = 111
-_INDIRECT = 4  # MIB_IPROUTE_TYPE_INDIRECT: through a router
-_IS_VALID = 3  # IpDadStateDeprecated; Preferred is one more, and addresses with less are not usable
+_INDIRECT = 4  # MIB_IPROUTE_TYPE_INDIRECT: the route's next hop is a router
+# An address is usable if its DadState is IpDadStateDeprecated (3) or IpDadStatePreferred (4).
+_IS_VALID = 3
 _SOCKADDR_IN6_BYTES = 28
-_NO_SERVER = "fec0:0:0:ffff::"  # placeholder of an adapter without an IPv6 server
+# Windows lists placeholder addresses with this prefix for an adapter that has no IPv6 DNS server.
+_NO_SERVER = "fec0:0:0:ffff::"
 
 
 class SocketAddress(Structure):
-    """SOCKET_ADDRESS."""
+    """The Windows struct SOCKET_ADDRESS: a pointer to a sockaddr, and its length."""
 
     _fields_ = [("Sockaddr", c_void_p), ("Length", c_int32)]
 
 
 class DnsServerNode(Structure):
-    """IP_ADAPTER_DNS_SERVER_ADDRESS."""
+    """The Windows struct IP_ADAPTER_DNS_SERVER_ADDRESS: a node in the linked list of DNS servers."""
 
 
 DnsServerNode._fields_ = [
@@ -38,7 +40,7 @@ DnsServerNode._fields_ = [
 
 
 class OwnAddress(Structure):
-    """IP_ADAPTER_UNICAST_ADDRESS."""
+    """The Windows struct IP_ADAPTER_UNICAST_ADDRESS: a node in the linked list of an adapter's addresses."""
 
 
 OwnAddress._fields_ = [
@@ -57,7 +59,7 @@ OwnAddress._fields_ = [
 
 
 class Adapter(Structure):
-    """IP_ADAPTER_ADDRESSES, as far as it is used."""
+    """The Windows struct IP_ADAPTER_ADDRESSES, declared only up to the last field that we read."""
 
 
 Adapter._fields_ = [
@@ -94,7 +96,7 @@ def default_gateway() -> str | None:
     """Return the IPv4 address of the default gateway; None without one."""
     if sys.platform != "win32":
         return None
-    row = (c_uint32 * 14)()  # MIB_IPFORWARDROW: the fourth is the next hop, the sixth the type
+    row = (c_uint32 * 14)()  # a MIB_IPFORWARDROW struct: row[3] is the next hop, row[5] the route type
     if ctypes.windll.iphlpapi.GetBestRoute(0, 0, row) or row[5] != _INDIRECT:
         return None
     return socket.inet_ntoa(row[3].to_bytes(4, sys.byteorder))
@@ -106,12 +108,12 @@ def dns_servers() -> list[str]:
 
 
 def links() -> list[tuple[str, int, list[str]]]:
-    """Return name, index and addresses with their prefixes of every connected adapter."""
+    """Return (name, interface index, addresses in CIDR notation) for every connected adapter."""
     return links_of(_first_adapter())
 
 
 def servers_of(first: Adapter | None) -> list[str]:
-    """Return the DNS servers of this adapter and those after it, the preferred adapter's first."""
+    """Return the DNS servers of the connected adapters in the linked list ``first``, lowest metric first."""
     hosts = [
         _host(server.Address)
         for adapter in sorted(_connected(first), key=lambda one: min(one.Ipv4Metric, one.Ipv6Metric))
@@ -121,7 +123,7 @@ def servers_of(first: Adapter | None) -> list[str]:
 
 
 def links_of(first: Adapter | None) -> list[tuple[str, int, list[str]]]:
-    """Return this adapter and those after it as ``links`` does."""
+    """Return (name, index, CIDR addresses) for each connected adapter in the linked list ``first``."""
     return [
         (
             adapter.FriendlyName,
@@ -137,7 +139,7 @@ def links_of(first: Adapter | None) -> list[tuple[str, int, list[str]]]:
 
 
 def _first_adapter() -> Adapter | None:
-    """Return the head of Windows' list of adapters. The list is valid as long as this object exists."""
+    """Return the head of Windows' linked list of adapters. The returned object owns the list's memory."""
     if sys.platform != "win32":
         return None
     size = c_uint32(_BUFFER_BYTES)
@@ -153,14 +155,15 @@ def _connected(first: Adapter | None) -> list[Structure]:
     return [adapter for adapter in adapters if adapter.OperStatus == _IS_UP]
 
 
-def _chain(pointer: Any) -> Iterator[Structure]:  # Any: ctypes' pointers have no common type
+# ``pointer`` is typed Any because ctypes pointers have no common type.
+def _chain(pointer: Any) -> Iterator[Structure]:
     while pointer:
         yield pointer[0]
         pointer = pointer[0].Next
 
 
 def _host(address: SocketAddress) -> str:
-    """Read sockaddr_in (family, port, address) or sockaddr_in6 (family, port, flow, address, scope)."""
+    """Return the IP address in a sockaddr_in or sockaddr_in6 as text, with its scope id if it has one."""
     sockaddr = ctypes.string_at(address.Sockaddr, address.Length)
     if len(sockaddr) < _SOCKADDR_IN6_BYTES:
         return socket.inet_ntoa(sockaddr[4:8])

@@ -9,17 +9,18 @@ from math import inf
 
 from kukuri_sidecar.net.process import rss_bytes
 
-SPARE_BYTES = 4 << 20  # growth above the minimum that is worth a search
-LOOK_S = 15.0  # memory should be returned within a minute after a peak
-MAX_PAUSE_S = 960.0  # longest pause between searches that find nothing: the memory is in use
+SPARE_BYTES = 4 << 20  # memory is released once usage exceeds its lowest observed value by this much
+# Interval between checks of memory usage, short enough to release memory within a minute of a peak.
+LOOK_S = 15.0
+MAX_PAUSE_S = 960.0  # maximum backoff between garbage collections that free almost nothing
 
 
 class MemoryTrimmer:
-    """Call ``look`` regularly.
+    """Returns unused memory to the operating system. The owner must call ``look`` regularly.
 
-    Trimming the heap takes a millisecond. Memory that is still there at the next look may be held by
-    reference cycles. Finding those takes 3 to 9 ms, during which nothing else runs, so a search in vain
-    doubles the pause before the next one.
+    When usage has grown, the heap is trimmed, which takes a millisecond. If usage is still high at the next
+    check, a garbage collection frees reference cycles. That blocks the process for 3 to 9 ms, so the interval
+    between collections doubles whenever one frees almost nothing.
     """
 
     def __init__(
@@ -28,21 +29,22 @@ class MemoryTrimmer:
         self._used = used
         self._release = release or _release
         self._least = inf
-        self._left = 0.0  # memory use after the last look that found too much
+        self._left = 0.0  # bytes still in use after the last attempt to release memory
         self._look_at = self._search_at = -inf
         self._pause_s = LOOK_S
 
     def look(self, now: float) -> None:
-        """Release memory if its use has grown and the next look is due."""
+        """Check memory usage, at most once per ``LOOK_S``, and release memory if usage has grown."""
         if now < self._look_at:
             return
         self._look_at = now + LOOK_S
         used = self._used()
-        if used is None:  # unknown on this system
+        if used is None:  # this system does not report memory usage, so stop checking
             self._look_at = inf
             return
         if used > self._least + SPARE_BYTES:
-            if used > self._left + SPARE_BYTES:  # another load peak
+            if used > self._left + SPARE_BYTES:
+                # Usage has grown again since the last trim: collect garbage at the next check.
                 self._search_at = now + LOOK_S
             is_thorough = now >= self._search_at
             self._release(is_thorough)

@@ -10,24 +10,26 @@ import anyio
 
 from kukuri_sidecar.net.clock import whole_ms
 
-SLACK_S = 0.02  # a deadline that moves by less is not rescheduled, as it moves a little with every packet
+# A deadline postponed by at most this much does not reschedule the timer: every packet shifts it a little.
+SLACK_S = 0.02
 
 
 class MovableTimer:
     """Calls one function at a movable deadline.
 
-    On asyncio a plain loop timer makes the call, because waking a task takes another loop pass.
+    On asyncio it uses ``loop.call_at`` directly, because waking a task costs an extra event loop iteration.
     """
 
     def __init__(self) -> None:
-        self.at = inf  # when it fires, or when it last fired
-        self._book: Callable[[float], None] | None = None  # reschedules the timer while it waits
+        self.at = inf  # the monotonic time at which the timer will fire, or last fired
+        # The function that reschedules the timer; None while the timer is not waiting.
+        self._book: Callable[[float], None] | None = None
 
     async def serve(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
         """Call ``ring(now)`` at the time that ``due`` returns, or a little later, until cancelled.
 
-        ``due`` is called before each wait. Other tasks run between two calls, even if the next one is already
-        due.
+        ``due`` is called before each wait. Other tasks get to run between two calls of ``ring``, even if the
+        next deadline has already passed.
         """
         try:
             loop = asyncio.get_running_loop()
@@ -39,7 +41,7 @@ class MovableTimer:
     def move(self, at: float) -> None:
         """Move the deadline to ``at``.
 
-        If that is only a little later, ``ring`` may also be called at the old time.
+        If ``at`` is at most ``SLACK_S`` after the current deadline, the timer still fires at the current one.
         """
         if not self.at <= at <= self.at + SLACK_S and self._book is not None:
             self.at = at
@@ -63,8 +65,9 @@ class MovableTimer:
             try:
                 ring(loop.time())
                 self.at = due()
-            except Exception as exc:  # the task in ``serve`` must get the error, not the loop
-                if broken.done():  # that task was cancelled in this pass
+            except Exception as exc:
+                # Raise the error in the task that awaits ``serve``; the event loop would only log it.
+                if broken.done():  # the waiting task has just been cancelled and cannot take the error
                     raise
                 broken.set_exception(exc)
             else:

@@ -1,9 +1,8 @@
-"""mDNS multicast: a socket per link and address family, beside other mDNS responders on this machine.
+"""mDNS sockets, one per interface and address family, which coexist with other local mDNS responders.
 
-Each socket joins its group on its own link only, so all that it receives comes from there. On Linux it is
-also bound to the group, and so never takes unicast answers that belong to another responder on port 5353.
-Other systems do not allow that: macOS sends nothing from such a socket (XNU's udp_output and ip6_output), and
-Windows cannot bind one.
+Each socket joins the multicast group on a single interface. On Linux it also binds to the group address, so
+that it never takes unicast answers meant for another responder on port 5353. Other systems do not allow that:
+macOS cannot send from such a socket (XNU's udp_output and ip6_output), and Windows refuses the bind.
 """
 
 from __future__ import annotations
@@ -21,14 +20,15 @@ from anyio.abc import TaskGroup, TaskStatus
 from kukuri_sidecar.net.bind_error import bind_error
 from kukuri_sidecar.net.interfaces import Link
 
-PORT = 5353  # RFC 6762 section 3
+PORT = 5353  # the mDNS port (RFC 6762 section 3)
 GROUPS = {socket.AF_INET: "224.0.0.251", socket.AF_INET6: "ff02::fb"}
-HOPS = 255  # RFC 6762 section 11: proves to strict receivers that a message is from their own link
-MAX_LINKS = 16  # a host of containers has hundreds of links, with no peers to find there
-MAX_MESSAGE_BYTES = 9_000  # RFC 6762 section 17
+HOPS = 255  # an IP TTL of 255 shows receivers that a packet has passed no router (RFC 6762 section 11)
+# Limit on the interfaces used for mDNS: a container host has hundreds, with no peers on them.
+MAX_LINKS = 16
+MAX_MESSAGE_BYTES = 9_000  # the largest mDNS packet (RFC 6762 section 17)
 BATCH = 64
 
-# linux/in.h, in6.h: if off, a socket receives its own groups only.
+# Linux socket options (linux/in.h, in6.h): when off, a socket receives only the groups that it joined itself.
 _IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
 _is_linux = sys.platform == "linux"
 _binds_group = _is_linux
@@ -36,10 +36,10 @@ _log = logging.getLogger(__name__)
 
 
 class GroupSocket:
-    """One multicast group on one link."""
+    """A UDP socket that has joined the mDNS multicast group on one interface."""
 
     def __init__(self, link: Link, family: socket.AddressFamily) -> None:
-        """Join the group; OSError when the link cannot, or another program has reserved the port."""
+        """Join the mDNS group. Raises OSError if the interface lacks multicast or the port is reserved."""
         self.link = link
         self.family = family
         self.refusal: int | None = None  # error number of the last ``send``, None if it worked
@@ -82,7 +82,7 @@ class GroupSocket:
             udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
 
     async def run(self, received: Callable[[bytes, str], None]) -> None:
-        """Pass every datagram from the link, with its sender's IP address, to ``received``, until closed."""
+        """Call ``received(data, sender IP)`` for each datagram from this link, until the socket closes."""
         while self._socket.fileno() >= 0:
             try:
                 await anyio.wait_readable(self._socket)
@@ -93,7 +93,7 @@ class GroupSocket:
                     data, address = self._socket.recvfrom(MAX_MESSAGE_BYTES)
                 except (BlockingIOError, InterruptedError):
                     break
-                except OSError:  # concerns a datagram that we sent
+                except OSError:  # an ICMP error for an earlier send; the socket is still usable
                     continue
                 if self.link.reaches(address[0]):
                     received(data, address[0].partition("%")[0])
@@ -115,14 +115,15 @@ class GroupSocket:
 
 
 class Multicast:
-    """The multicast sockets of all links that were passed to ``follow``."""
+    """Manages the mDNS sockets of a set of network interfaces, which is chosen with ``follow``."""
 
     def __init__(self, received: Callable[[bytes, str], None]) -> None:
-        """``received`` gets each datagram from our links, our own included, and its sender's IP address."""
+        """``received(data, sender IP)`` is called for each mDNS datagram, including those that we sent."""
         self._received = received
         self._tasks: TaskGroup | None = None
         self._sockets: list[GroupSocket] = []
-        self.last_error: OSError | None = None  # from the latest ``follow``
+        # Why the latest ``follow`` call failed to open a socket; None if it opened all of them.
+        self.last_error: OSError | None = None
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Listen until cancelled. The sockets can still send afterwards, until ``close``."""
@@ -132,8 +133,11 @@ class Multicast:
             await anyio.sleep_forever()
 
     def follow(self, links: Iterable[Link]) -> bool:
-        """Use these links and no others; return whether any is new. ``run`` must be running."""
-        assert self._tasks is not None  # noqa: S101 - run() comes first
+        """Open sockets on ``links`` and close all other sockets; return whether any socket was opened.
+
+        ``run`` must already be running.
+        """
+        assert self._tasks is not None  # noqa: S101 - run() has created the task group
         wanted = {
             (link, family)
             for link in list(links)[:MAX_LINKS]
@@ -160,7 +164,10 @@ class Multicast:
         return is_new
 
     def send(self, data: bytes, is_ipv6: bool | None) -> int:
-        """Send on every link, in one address family or (None) in both; return how many links sent it."""
+        """Multicast ``data`` on every interface; return the number of interfaces on which it was sent.
+
+        ``is_ipv6`` selects the address family; None selects both.
+        """
         chosen = (udp for udp in self._sockets if is_ipv6 in (None, udp.family == socket.AF_INET6))
         return len({udp.link for udp in chosen if udp.send(data)})
 
@@ -168,18 +175,18 @@ class Multicast:
     def is_forbidden(self) -> bool:
         """Return whether macOS denies this app access to the local network.
 
-        Then sending fails with "no route to host" (XNU's udp_output), which a group on a link of ours never
-        causes otherwise.
+        macOS signals the denial with EHOSTUNREACH (XNU's udp_output). A multicast send on a local interface
+        has no other reason to fail with that error.
         """
         return sys.platform == "darwin" and any(udp.refusal == errno.EHOSTUNREACH for udp in self._sockets)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"local_links": (len(self.links), MAX_LINKS)}
 
     @property
     def links(self) -> tuple[Link, ...]:
-        """The links in use."""
+        """The network interfaces that have an open mDNS socket."""
         return tuple(dict.fromkeys(udp.link for udp in self._sockets))
 
     def close(self) -> None:

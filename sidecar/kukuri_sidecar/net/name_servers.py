@@ -1,6 +1,6 @@
 """The system's DNS servers, read again for each lookup: a laptop changes them with every network.
 
-dnspython's resolver would cost 80 ms and 6.6 MiB for what a few lines do.
+dnspython could read them too, but loading its resolver costs 80 ms and 6.6 MiB.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from pathlib import Path
 from kukuri_sidecar.net.udp import Address
 
 DNS_PORT = 53
-MAX_SERVERS = 3  # resolv.conf(5), MAXNS
+MAX_SERVERS = 3  # the system resolver has the same limit (MAXNS in resolv.conf(5))
 RESOLV_CONF = Path("/etc/resolv.conf")
 
 

@@ -1,6 +1,6 @@
-"""Detects network changes: other addresses, another default route, or a long sleep of the machine.
+"""Detects changes of the local IP addresses or the default route, and resumption from suspend.
 
-Linux reports them (rtnetlink). Elsewhere, and in sandboxes that forbid it, we check every few seconds.
+Linux reports network changes over rtnetlink. Where rtnetlink is unavailable, we poll every few seconds.
 """
 
 from __future__ import annotations
@@ -16,16 +16,20 @@ import anyio
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.gateway import find_gateway
 
-SETTLE_S = 0.25  # changes come in bursts: one address is removed, another one added, then the route
-TICK_S = 5.0  # how often we check the clock and, without rtnetlink, the addresses and the gateway
-SLEPT_S = 10.0  # a wake-up that is later than this means a suspended machine, not a busy one
+# Debounce delay: a network switch causes a burst of address and route changes, which is reported once.
+SETTLE_S = 0.25
+# Polling interval for detecting a suspend and, without rtnetlink, address and gateway changes.
+TICK_S = 5.0
+SLEPT_S = 10.0  # a timer that fires this late means that the machine was suspended, not just busy
 
-_GROUPS = 0x10 | 0x40 | 0x100 | 0x400  # RTMGRP_ IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR, IPV6_ROUTE
+# The rtnetlink groups that we subscribe to: RTMGRP_IPV4_IFADDR, _IPV4_ROUTE, _IPV6_IFADDR and _IPV6_ROUTE.
+_GROUPS = 0x10 | 0x40 | 0x100 | 0x400
 _BUFFER_BYTES = 65_536
-_MAX_READS = 256  # per wake-up
-_HEADER = struct.Struct("=IHHII")  # size, type, flags, number, sender
-_ROUTE = struct.Struct("=8BI")  # family, bits of the destination, .., table, .., .., kind, flags
-_ATTRIBUTE = struct.Struct("=HH")  # size, type
+_MAX_READS = 256  # limit on netlink reads each time the socket becomes readable
+_HEADER = struct.Struct("=IHHII")  # struct nlmsghdr: length, type, flags, sequence number, sender
+# struct rtmsg: family, destination and source prefix length, TOS, table, protocol, scope, type, flags.
+_ROUTE = struct.Struct("=8BI")
+_ATTRIBUTE = struct.Struct("=HH")  # struct rtattr: length, type
 _DONE, _NEW_ADDR, _DEL_ADDR, _NEW_ROUTE, _DEL_ROUTE, _GET_ROUTE = 3, 20, 21, 24, 25, 26
 _REQUEST_DUMP = 0x301
 _MAIN_TABLE, _UNICAST = 254, 1
@@ -33,9 +37,9 @@ _RTA_INTERFACE, _RTA_GATEWAY, _RTA_METRIC = 4, 5, 6
 
 
 class SystemChange(StrEnum):
-    """What has changed."""
+    """The kinds of change that ``watch`` reports."""
 
-    ADDRESSES = "addresses"  # possibly: the receiver has to compare them
+    ADDRESSES = "addresses"  # the local addresses may have changed; the callback must check whether they did
     ROUTE = "route"
     SLEPT = "slept"
 
@@ -56,7 +60,7 @@ async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> Non
 async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs, *, looks: bool) -> None:
     """Detect a suspend: the wall clock advanced by much more than we slept.
 
-    With ``looks``, check the gateway too.
+    If ``looks`` is true, also poll for network changes, as a substitute for rtnetlink.
     """
     before, gateway = wall_ms(), find_gateway() if looks else None
     while True:
@@ -88,13 +92,13 @@ def _drain(kernel: socket.socket, routes: DefaultRoutes) -> set[SystemChange]:
             changes |= routes.read(kernel.recv(_BUFFER_BYTES))
         except BlockingIOError:
             break
-        except OSError:  # ENOBUFS: some messages were lost
+        except OSError:  # ENOBUFS: the kernel dropped notifications, so assume a route change
             changes.add(SystemChange.ROUTE)
     return changes
 
 
 def _open_netlink() -> socket.socket | None:
-    """Subscribe to changes, and request the present routes."""
+    """Open an rtnetlink socket for change notifications and request a route dump; None if unavailable."""
     if sys.platform != "linux":
         return None
     try:
@@ -120,7 +124,7 @@ class DefaultRoutes:
         self._is_complete = False
 
     def read(self, data: bytes) -> set[SystemChange]:
-        """Process the data of one ``recv``; return what it changes."""
+        """Parse the netlink messages in ``data`` and return the kinds of change that they report."""
         changes: set[SystemChange] = set()
         for type_, body in _messages(data):
             if type_ == _DONE:

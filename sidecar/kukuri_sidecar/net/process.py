@@ -1,4 +1,4 @@
-"""Memory, CPU time and open files of this process, as far as the standard library tells."""
+"""Memory usage, CPU time and open file count of this process, using only the standard library."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE") if hasattr(os, "sysconf") else 0
 
 
 def rss_bytes() -> int | None:
-    """Return the resident memory; None without /proc, as on other systems and in some sandboxes."""
+    """Return the resident set size; None if /proc is unavailable (outside Linux, and in some sandboxes)."""
     try:
         with open("/proc/self/statm", "rb") as file:
             return int(file.read().split()[1]) * _PAGE_BYTES
@@ -25,6 +25,6 @@ def cpu_ms() -> int:
 def open_fds() -> int | None:
     """Count the open file descriptors; None where the system does not list them."""
     try:
-        return len(os.listdir("/dev/fd")) - 1  # less the one that lists them
+        return len(os.listdir("/dev/fd")) - 1  # exclude the descriptor that listdir itself opens
     except OSError:
         return None

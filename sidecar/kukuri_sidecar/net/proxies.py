@@ -1,4 +1,4 @@
-"""Selection of the HTTP proxy for a URL: the configured one, or by the usual environment variables."""
+"""Selects the HTTP proxy for a URL, from the configuration or from the usual environment variables."""
 
 from __future__ import annotations
 
@@ -22,9 +22,10 @@ def is_proxy_url(text: str) -> bool:
 def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> str | None:
     """Return the proxy's URL, None for a direct connection.
 
-    ``configured`` applies to every URL. The environment's proxy (``https_proxy``, ``http_proxy``,
-    ``all_proxy``, also in upper case) does not apply to this machine and to what ``no_proxy`` lists;
-    unsupported kinds are ignored. An invalid URL, which an unknown peer may have sent, has no proxy.
+    ``configured``, if set, is used for every URL. Otherwise the proxy comes from ``https_proxy``,
+    ``http_proxy`` or ``all_proxy`` (also in upper case), except for loopback hosts and hosts in ``no_proxy``.
+    The result is None if that proxy's scheme is unsupported, or if ``url``, which may come from a peer, is
+    invalid.
     """
     if configured is not None:
         return configured

@@ -29,10 +29,12 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL_V2, SUBPROTOCOL_V3, encode_datagram
 from kukuri_sidecar.wire.relay_url import canonical_relay_url, relay_key
 
-MAX_WAITING = 512  # datagrams, as the client queue of iroh; QUIC sends dropped ones again
-MAX_AGE_S = 3.0  # as iroh-relay: a datagram that has waited longer is useless
-LEAST_PAUSE_S = 1.0  # unknown peers can name relays, and many dials at once must not flood one
-CONNECT_S = 10.0  # as iroh-relay's client
+# Send queue length in datagrams, as in iroh's relay client. QUIC retransmits what an overflow drops.
+MAX_WAITING = 512
+MAX_AGE_S = 3.0  # datagrams queued for longer than this are dropped as stale, as in iroh-relay
+# Minimum interval between reconnects triggered by dials, so that peers cannot make us flood a relay.
+LEAST_PAUSE_S = 1.0
+CONNECT_S = 10.0  # connect timeout, the same as in iroh-relay's client
 
 _log = logging.getLogger(__name__)
 
@@ -42,7 +44,7 @@ Receive = Callable[["RelayLink", list[tuple[bytes, EndpointId]]], None]
 class RelayLink:
     """Client of one relay; ``run`` keeps it connected.
 
-    ``changed`` is called when ``is_served`` or ``latency_s`` may have changed.
+    ``changed`` is called when the connection comes up or goes down, and after each round-trip measurement.
     """
 
     def __init__(
@@ -56,7 +58,7 @@ class RelayLink:
         receive: Receive,
         changed: Callable[[RelayLink], None],
     ) -> None:
-        """``token`` is sent to relays that require one from their clients."""
+        """``token`` is the bearer token for a relay that requires authorisation."""
         self.url = url
         self.key = relay_key(url)
         self.is_served = False
@@ -64,7 +66,7 @@ class RelayLink:
         self.error: RelayUnavailable | None = None  # why the last connection ended or failed
         self.used_at = anyio.current_time()
         self.heard_at: float | None = None  # when the relay last sent anything
-        self.is_down = False  # the last attempt failed, and the next one has not begun
+        self.is_down = False  # True after a connection failure; ``send`` then refuses datagrams
         self._tried_at = self.used_at
         self._secret = secret
         self._rng = rng
@@ -86,7 +88,7 @@ class RelayLink:
         return True
 
     def hurry(self) -> None:
-        """Retry now, because the relay is needed; at most once a second."""
+        """Skip the reconnect backoff, unless the last attempt began less than a second ago."""
         if anyio.current_time() >= self._tried_at + LEAST_PAUSE_S:
             self.is_down = False
             self._hurry.set()
@@ -130,7 +132,7 @@ class RelayLink:
             raise end
 
     async def _open(self, stack: AsyncExitStack) -> tuple[WebSocket, str]:
-        """Return the WebSocket and the canonical URL at which it was found. Raises RelayUnavailable."""
+        """Connect; return the WebSocket and the relay URL that worked. Raises RelayUnavailable."""
         try:
             url = canonical_relay_url(self.url)
         except DecodeError as exc:
@@ -141,7 +143,8 @@ class RelayLink:
         except RelayUnavailable as exc:
             if url == root or exc.details["reason"] != "HTTP status 404":
                 raise
-        # Older sidecars and iroh-relay before 1.5.0 ignore the path, so their URLs may have a wrong one.
+        # After a 404, retry at the root path. Older sidecars and iroh-relay before 1.5.0 ignore the path of a
+        # relay URL, so the URLs that they advertise may have a wrong path.
         return await self._connect(root, stack), root
 
     async def _connect(self, url: str, stack: AsyncExitStack) -> WebSocket:
@@ -207,4 +210,4 @@ class RelayLink:
                 try:
                     await websocket.send(frames)
                 except WebSocketEnded:
-                    return  # the reading task gets the same error
+                    return  # ``_read`` sees the same error and ends the connection

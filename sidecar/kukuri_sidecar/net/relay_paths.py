@@ -1,8 +1,9 @@
 """Virtual addresses for peers behind relays: QUIC sees one IPv6 address per peer and relay, as in iroh.
 
-They are valid in this process only: their network is a ULA of iroh's, to which UDP never sends. Each one is
-made of a hash of the relay's URL and the start of the peer's id, so a forgotten one is computed again.
-All spellings of a URL share one connection, because a relay serves only the newest connection of an id.
+The addresses lie in iroh's unique local (ULA) prefix, are valid only in this process and never reach a UDP
+socket. Each consists of a hash of the relay's URL and the first bytes of the peer's id, so it can be
+recomputed after eviction. Equivalent URLs share one connection, because a relay delivers only to the newest
+connection of an endpoint id.
 """
 
 from __future__ import annotations
@@ -23,12 +24,14 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-NETWORK = bytes.fromhex("fd15070a510b")  # as iroh's src/socket/mapped_addrs.rs
-PORT = 12_345  # as iroh; it has no meaning
-MAX_LINKS = 16  # relays connected at once; a TLS connection takes 100 KB
-# Peers can name relays, and must not make us flood them with connections.
+# The IPv6 prefix of the virtual addresses, the same as in iroh's src/socket/mapped_addrs.rs.
+NETWORK = bytes.fromhex("fd15070a510b")
+PORT = 12_345  # all virtual addresses have this dummy port, as in iroh
+MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB with TLS
+# Rate limit on new relay connections: peers supply relay URLs, and must not make us flood those servers.
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
-MAX_PATHS = 4_096  # the least recently used is forgotten, and made again with the next datagram
+# Size of the LRU table of virtual addresses. An evicted entry is recreated by the peer's next datagram.
+MAX_PATHS = 4_096
 IDLE_S = 60.0  # as iroh: a relay other than our home relay is disconnected after this time without datagrams
 
 _log = logging.getLogger(__name__)
@@ -59,16 +62,17 @@ class RelayPaths:
 
         ``changed`` is called when the state of a relay has changed.
         """
-        self.is_on = True  # False: no relay is used at all
-        self.kept: Sequence[str] = ()  # relays that stay connected without traffic
-        self.bytes_sent = self.bytes_received = 0  # payloads, as for UDP
+        self.is_on = True  # when False, no relay connection is opened
+        self.kept: Sequence[str] = ()  # URLs of the relays that stay connected even when idle
+        self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
         self._secret = secret
         self._rng = rng
         self._receive_batch = receive
         self._proxy_for = proxy_for
         self._token_for = token_for
         self._changed = changed
-        self._links: dict[str, RelayLink] = {}  # by ``relay_key``, as are lives and paths
+        # Relay connections, keyed by canonical URL (``relay_key``). ``_lives`` has the same keys.
+        self._links: dict[str, RelayLink] = {}
         self._lives: dict[str, anyio.CancelScope] = {}
         self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
         self._openings = TokenBucket(OPENINGS_PER_S, OPENING_BURST)
@@ -84,7 +88,7 @@ class RelayPaths:
                 self._leave_idle()
 
     def link(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay, a new one if needed; None when there are too many."""
+        """Return the connection to a relay, opening it if needed; None at a limit or if relays are off."""
         key = relay_key(url)
         link = self._links.get(key)
         if link is None:
@@ -116,18 +120,21 @@ class RelayPaths:
         self._paths.clear()
 
     def network_changed(self) -> None:
-        """Close all connections, which depend on the old network, and open those again that are kept."""
+        """Close all relay connections after a network change, and reconnect to the relays in ``kept``."""
         for key, link in list(self._links.items()):
             self._leave(key)
             if is_among(key, self.kept):
                 self.link(link.url)
 
     def address(self, url: str, peer: EndpointId) -> SocketAddr | None:
-        """Return the virtual address of a peer behind a relay and connect to the relay; None if it fails."""
+        """Return the virtual address of ``peer`` via the relay ``url``, connecting to the relay if needed.
+
+        Returns None if relays are off or a connection limit is reached.
+        """
         return self._address(link.key, peer) if (link := self.link(url)) else None
 
     def latency_s(self, url: str) -> float | None:
-        """Return the measured round-trip time to a relay that serves us, otherwise None."""
+        """Return the measured round-trip time to a relay; None if not connected or not yet measured."""
         link = self._links.get(relay_key(url))
         return link.latency_s if link and link.is_served else None
 
@@ -142,7 +149,7 @@ class RelayPaths:
         return link is not None and not link.is_served and link.error is not None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"relays": (len(self._links), MAX_LINKS), "relay_paths": (len(self._paths), MAX_PATHS)}
 
     @property
@@ -212,7 +219,7 @@ class RelayPaths:
                 self._leave(key)
 
     def _leave_one(self) -> bool:
-        """Close the least recently used relay that is neither kept nor serving us; False if there is none."""
+        """Evict the least recently used relay that is not connected and not in ``kept``; False if none."""
         others = [
             link for key, link in self._links.items() if not is_among(key, self.kept) and not link.is_served
         ]

@@ -7,11 +7,12 @@ import socket
 import struct
 
 _PF_ROUTE = 17
-_MESSAGE = struct.Struct("=HBBHxxiiiiiiI56x")  # length, version, type, index, flags, addrs, pid, seq, ...
+# struct rt_msghdr: length, version, type, interface index, flags, address bitmask, pid, sequence number, ...
+_MESSAGE = struct.Struct("=HBBHxxiiiiiiI56x")
 _VERSION, _GET = 5, 4
-_DESTINATION, _GATEWAY = 1, 2  # bits of addrs
-_ANYWHERE = struct.pack("=BB14x", 16, socket.AF_INET)  # sockaddr_in: length, family, port, address
-_MAX_READS = 64  # the socket also receives the answers to other programs
+_DESTINATION, _GATEWAY = 1, 2  # RTA_DST and RTA_GATEWAY: flags for the addresses that a message contains
+_ANYWHERE = struct.pack("=BB14x", 16, socket.AF_INET)  # a sockaddr_in for 0.0.0.0, the default route
+_MAX_READS = 64  # our reply may be queued behind the kernel's replies to other processes
 
 
 def default_gateway() -> str | None:
@@ -26,7 +27,7 @@ def default_gateway() -> str | None:
                 answer = kernel.recv(2048)
                 if is_answer(answer):
                     return gateway_of(answer)
-    except OSError:  # ESRCH: there is no such route
+    except OSError:  # usually ESRCH, which means that there is no default route
         pass
     return None
 
@@ -40,11 +41,12 @@ def is_answer(message: bytes) -> bool:
 
 
 def gateway_of(message: bytes) -> str | None:
-    """Return the gateway of a route; None when it leads to a link, as into a VPN."""
+    """Return the IPv4 gateway in a routing message; None if the route names only an interface (a VPN)."""
     addrs = _MESSAGE.unpack_from(message)[5]
     at = _MESSAGE.size
     if addrs & _DESTINATION:
-        at += max(4, message[at] + 3 & ~3)  # each address begins with its length, and is padded
+        # Skip the destination sockaddr: its first byte is its length, and it is padded to 4 bytes.
+        at += max(4, message[at] + 3 & ~3)
     address = message[at : at + 8]
     if not addrs & _GATEWAY or len(address) < 8 or address[1] != socket.AF_INET:
         return None

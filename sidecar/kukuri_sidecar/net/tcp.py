@@ -1,4 +1,4 @@
-"""TCP connections to a host name, with a race between its addresses (RFC 8305)."""
+"""Opens a TCP connection to a host name by racing its addresses (Happy Eyeballs, RFC 8305)."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from anyio.abc import SocketStream
 from kukuri_sidecar.net.hosts import resolve_host
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
-HEAD_START_S = 0.25  # RFC 8305 section 5, "Connection Attempt Delay"
+HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 5)
 
 
 async def connect_tcp(host: HostPort) -> SocketStream:
     """Return a connection to the first address that answers; the caller sets the time limit.
 
-    If none does, the first one is tried again: TCP itself takes a second to notice that a packet was lost.
-    Raises OSError when the name does not resolve, or with the last address's error.
+    If no address answers promptly, the first address gets a second attempt, because TCP takes a second to
+    retransmit a lost SYN. Raises OSError if the name does not resolve or all attempts fail.
     """
     addresses = await resolve_host(host)
     connected: list[SocketStream] = []

@@ -1,7 +1,7 @@
 """UDP sockets: one per address family, shared by all protocols. Sending and receiving never block or raise.
 
-Up to 64 datagrams are read per wake-up: 117,000 datagrams/s, against 15,000 for a datagram protocol that
-takes one per loop pass.
+Up to 64 datagrams are read per wake-up. That reaches 117,000 datagrams/s, against 15,000 for an asyncio
+DatagramProtocol that reads one datagram per event loop iteration.
 """
 
 from __future__ import annotations
@@ -29,42 +29,45 @@ Datagram = tuple[bytes, Address]
 
 ANY_V6 = SocketAddr("::", 0)
 BATCH = 64
-BUFFER_BYTES = 2 << 20  # both directions; the kernel may grant less (net.core.rmem_max)
+# Requested size of the send and the receive buffer; the kernel may grant less (net.core.rmem_max).
+BUFFER_BYTES = 2 << 20
 MAX_DATAGRAM_BYTES = 65_535
-# Linux sends the first datagrams of a path with "don't fragment" (ip(7), IP_PMTUDISC_WANT). Elsewhere a large
-# datagram may arrive in fragments, so that path MTU discovery would learn nothing.
+# Only Linux sets "don't fragment" by default (ip(7), IP_PMTUDISC_WANT). Elsewhere an oversized probe may
+# arrive in fragments, so path MTU discovery cannot work.
 FORBIDS_FRAGMENTS = sys.platform == "linux"
 
-# Linux: the kernel splits one send into datagrams of equal size, and joins datagrams that it receives
-# (udp(7)).
+# Linux socket options for GSO and GRO, which send or receive several datagrams per system call (udp(7)).
 SOL_UDP, UDP_SEGMENT, UDP_GRO = 17, 103, 104
-MAX_SEGMENTS = 64  # the kernel's UDP_MAX_SEGMENTS
-MAX_RUN_BYTES = 65_000  # one IP packet, before the kernel splits it
+MAX_SEGMENTS = 64  # limit on the datagrams in one GSO send (the kernel's UDP_MAX_SEGMENTS)
+MAX_RUN_BYTES = 65_000  # the datagrams of one GSO send must together fit into one IP packet
 ANCILLARY_BYTES = 64
 _SEGMENT_BYTES = struct.Struct("=H")
 _JOINED_BYTES = struct.Struct("=i")
 _CANNOT_SEGMENT = frozenset({errno.EIO, errno.EINVAL, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
-_FULL = frozenset({errno.EAGAIN, errno.EWOULDBLOCK, errno.EINTR, errno.ENOBUFS})  # the last on macOS
-_NO_IPV6 = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})  # disabled, or no address even on loopback
+# Errors that mean the send buffer is full for now; macOS reports that as ENOBUFS.
+_FULL = frozenset({errno.EAGAIN, errno.EWOULDBLOCK, errno.EINTR, errno.ENOBUFS})
+# Bind errors that mean IPv6 is disabled, or that not even loopback has an IPv6 address.
+_NO_IPV6 = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
 _NO_WAY = frozenset(
     {
-        *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.ENETDOWN),  # no route
-        *(errno.EPERM, errno.EACCES),  # a firewall of this machine, or a broadcast address
+        # There is no route to the destination.
+        *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.ENETDOWN),
+        *(errno.EPERM, errno.EACCES),  # a local firewall refused, or the destination is a broadcast address
     }
 )
 
 
 @dataclass(slots=True)
 class UdpCounters:
-    """Counts since the sockets were bound."""
+    """Traffic and error counters, accumulated since the sockets were bound."""
 
     received: int = 0
     sent: int = 0
-    bytes_received: int = 0  # payloads, as in all bandwidth figures
+    bytes_received: int = 0  # byte counts cover UDP payloads only, without headers
     bytes_sent: int = 0
-    send_full: int = 0  # dropped: the socket's buffer or the interface's queue was full
-    send_failed: int = 0  # dropped: the operating system refused to send ...
-    send_denied: int = 0  # ... of these, refused by a local firewall
+    send_full: int = 0  # datagrams dropped because the socket buffer or the interface queue was full
+    send_failed: int = 0  # datagrams dropped because of any send error other than a full buffer
+    send_denied: int = 0  # the part of ``send_failed`` that a local firewall refused
     receive_errors: int = 0  # ICMP errors for earlier sends, reported by the next receive
 
 
@@ -72,15 +75,16 @@ class UdpSocket:
     """One bound UDP socket."""
 
     def __init__(self, bind: SocketAddr, counters: UdpCounters, before: UdpSocket | None = None) -> None:
-        """Bind at once; OSError with the address as ``filename`` when it is taken or not ours.
+        """Bind the socket. Raises OSError, with the address as ``filename``, if it is in use or not local.
 
-        The port may still belong to ``before``, which is about to be closed. Not on Windows: the option that
-        lets us bind another address of this port would let every program do so, and take the datagrams for
-        that address.
+        ``before`` is the socket being replaced, and may still hold the same port. That overlap is not
+        supported on Windows, where the necessary socket option would let any program bind the port and take
+        our datagrams.
         """
         self.wanted = bind
         self._counters = counters
-        # Pauses and resumes reading, where ``run`` supports that.
+        # ``hold(True)`` pauses reading and ``hold(False)`` resumes it. It does nothing until ``run`` has
+        # registered a reader callback with the event loop.
         self.hold: Callable[[bool], None] = lambda _: None
         family = socket.AF_INET6 if bind.is_ipv6 else socket.AF_INET
         try:
@@ -109,12 +113,12 @@ class UdpSocket:
         self.address: SocketAddr = SocketAddr(host, port)
 
     def close(self) -> None:
-        """Close the socket; a running ``run`` must have been cancelled before."""
+        """Close the socket. Cancel the ``run`` task first."""
         self._socket.close()
 
     @contextmanager
     def _lending_port(self) -> Iterator[None]:
-        """Let another socket bind our port meanwhile, if it sets the same option."""
+        """Set SO_REUSEADDR within the block, so that the old and the new socket can share a port."""
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             yield
@@ -127,7 +131,7 @@ class UdpSocket:
         *,
         task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Pass every batch to ``on_batch``, until cancelled."""
+        """Read datagrams in batches and pass each batch to ``on_batch``, until cancelled."""
         task_status.started()
         await self._run_on_asyncio(on_batch)
         while True:
@@ -136,12 +140,12 @@ class UdpSocket:
                 on_batch(batch)
                 if len(batch) < BATCH:
                     break
-                await checkpoint()  # more is waiting; let other tasks run first
+                await checkpoint()  # let other tasks run before reading the next batch
 
     async def _run_on_asyncio(self, on_batch: Callable[[list[Datagram]], None]) -> None:
-        """Let the loop call us whenever data arrives, because waking a task takes another loop pass.
+        """Read in an ``add_reader`` callback, because waking a task costs an extra event loop iteration.
 
-        Returns at once on loops without this function: trio, and Windows' proactor.
+        Returns at once on event loops without ``add_reader``: trio, and Windows' proactor.
         """
         import asyncio
 
@@ -151,13 +155,15 @@ class UdpSocket:
             return
         broken = loop.create_future()
 
-        def readable() -> None:  # the loop calls it again while there is more
+        # One batch per call is enough: the event loop calls again while the socket stays readable.
+        def readable() -> None:
             try:
                 if batch := self.drain():
                     on_batch(batch)
-            except Exception as exc:  # the task in ``run`` must get the error, not the loop
+            except Exception as exc:
+                # Raise the error in the task that awaits ``run``; the event loop would only log it.
                 loop.remove_reader(self._socket)
-                if broken.done():  # that task was cancelled in this pass
+                if broken.done():  # the waiting task has just been cancelled and cannot take the error
                     raise
                 broken.set_exception(exc)
 
@@ -179,7 +185,7 @@ class UdpSocket:
             loop.remove_reader(self._socket)
 
     def drain(self) -> list[Datagram]:
-        """Return the waiting datagrams, up to one batch; joined datagrams may exceed it."""
+        """Read up to ``BATCH`` datagrams without blocking. With GRO, the last read may exceed that limit."""
         if self._joins:
             return self._read_joined()
         batch: list[Datagram] = []
@@ -191,7 +197,8 @@ class UdpSocket:
             except (BlockingIOError, InterruptedError):
                 break
             except OSError:
-                errors += 1  # ECONNREFUSED, on Windows ECONNRESET: concerns a datagram that we sent
+                # An ICMP error for an earlier send: ECONNREFUSED, or ECONNRESET on Windows.
+                errors += 1
                 continue
             batch.append((data, address if len(address) == 2 else address[:2]))
         self._counters.received += len(batch)
@@ -200,7 +207,7 @@ class UdpSocket:
         return batch
 
     def _read_joined(self) -> list[Datagram]:
-        """Like ``drain``, but one system call may return several joined datagrams of one sender."""
+        """Read a batch with GRO, where one system call may return several datagrams of one sender."""
         if sys.platform == "win32":
             raise NotImplementedError
         batch: list[Datagram] = []
@@ -231,7 +238,7 @@ class UdpSocket:
         return batch
 
     def send_run(self, run: list[bytes], address: Address) -> int:
-        """Send datagrams of one size (the last may be shorter) to one address; return as ``send`` does."""
+        """Send equal-sized datagrams (the last may be shorter), with GSO if possible; return 0 or errno."""
         if self._can_segment and len(run) > 1 and sys.platform == "linux":
             segment = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_BYTES.pack(len(run[0])))]
             try:
@@ -239,7 +246,7 @@ class UdpSocket:
             except OSError as exc:
                 if exc.errno not in _CANNOT_SEGMENT:
                     return self._dropped(len(run), exc, address)
-                self._can_segment = False  # this network interface cannot: send one by one from now on
+                self._can_segment = False  # GSO is unsupported here: send datagrams singly from now on
             else:
                 self._counters.sent += len(run)
                 self._counters.bytes_sent += sum(map(len, run))
@@ -259,7 +266,7 @@ class UdpSocket:
         return True
 
     def send(self, data: bytes, address: Address) -> int:
-        """Send one datagram; return 0 or the error number. If the buffer is full, it is dropped."""
+        """Send one datagram; return 0 or the errno. The datagram is dropped if the send buffer is full."""
         try:
             self._socket.sendto(data, address)
         except OSError as exc:
@@ -278,7 +285,7 @@ class UdpSocket:
 
 
 class UdpSockets:
-    """The sockets of both address families behind one ``send``."""
+    """An IPv4 and an IPv6 socket; ``send`` picks the one that matches each destination."""
 
     def __init__(
         self,
@@ -288,11 +295,11 @@ class UdpSockets:
         *,
         anew: bool = False,
     ) -> None:
-        """Bind the given addresses; OSError when one is taken or not ours, and then nothing new stays bound.
+        """Bind the given addresses. On failure, close the newly bound sockets and raise OSError.
 
-        Sockets of ``before`` that are already bound as requested are shared; the others are not closed. With
-        ``anew``, a socket is shared only if its port was requested, not chosen by the system. On a machine
-        without IPv6 that socket is left out, unless its address or port was requested.
+        ``before`` holds the previous sockets: those already bound as requested are reused, and none is
+        closed. With ``anew``, a request for port 0 always gets a new socket. On a machine without IPv6, the
+        IPv6 socket is skipped unless ``v6`` names a specific address or port.
         """
         self.counters: UdpCounters = before.counters if before else UdpCounters()
         self._v6: UdpSocket | None = None
@@ -333,20 +340,20 @@ class UdpSockets:
         return unreachable
 
     def close(self, *, but: UdpSockets | None = None) -> None:
-        """Close all sockets but those that are shared with ``but``."""
+        """Close our sockets, except any that the socket pair passed as ``but`` also uses."""
         for udp in self.sockets:
             if but is None or udp not in but.sockets:
                 udp.close()
 
 
 def _is_denied(exc: OSError, address: Address) -> bool:
-    """Return whether a local firewall refused; broadcasts are refused on every machine (ip(7))."""
+    """Return whether a local firewall caused a send error. EACCES is normal for a broadcast (ip(7))."""
     is_broadcast = address[0].endswith(".255")
     return exc.errno == errno.EPERM or (exc.errno == errno.EACCES and not is_broadcast)
 
 
 def _runs(datagrams: Iterable[Datagram]) -> Iterator[tuple[Address, list[bytes]]]:
-    """Group successive datagrams that one call can send: same address, same size; a shorter one ends it."""
+    """Group consecutive datagrams into GSO batches: same address and size, but the last may be shorter."""
     run: list[bytes] = []
     size = total = 0
     to: Address = ("", 0)

@@ -1,7 +1,7 @@
 """Binary WebSocket messages (RFC 6455) over a stream after its upgrade; wsproto implements the protocol.
 
-``connect`` opens a WebSocket as a client, through a proxy if needed. Our servers create one from their own
-stream.
+Clients call ``connect``, which uses a proxy if needed. Servers construct a ``WebSocket`` from a stream that
+they have upgraded.
 """
 
 from __future__ import annotations
@@ -23,16 +23,18 @@ if TYPE_CHECKING:
     from wsproto.connection import Connection
 
 READ_BYTES = 65_536
-MAX_SMALL_FRAMES = 64  # in one read: each takes 8 us, so 64 KiB of empty ones would take 0.3 s
-# A read may contain one more frame per this many bytes; a datagram's frame has at least 50.
+# Base limit on the frames in one read. Parsing a frame takes 8 us, so a flood of empty frames would block the
+# event loop for 0.3 s per 64 KiB.
+MAX_SMALL_FRAMES = 64
+# The frame limit grows by one per this many bytes read. A frame with a real datagram has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
-SEND_S = 5.0  # a write that takes longer will never succeed
-CLOSE_S = 1.0  # for the close frame
+SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
+CLOSE_S = 1.0  # timeout for sending the close frame
 
 
 class WebSocketEnded(Exception):
-    """The other side closed, vanished or violated the protocol. Never leaves the drivers."""
+    """The remote side closed, vanished or violated the protocol. Handled internally; users never see it."""
 
 
 class WebSocket:
@@ -48,7 +50,7 @@ class WebSocket:
         leftover: bytes = b"",
         protocol: str = "",
     ) -> None:
-        """``read`` returns no bytes at the end; ``leftover`` was read together with the handshake."""
+        """``read`` returns ``b""`` at EOF; ``leftover`` holds bytes already read past the HTTP handshake."""
         from wsproto.connection import Connection, ConnectionType
 
         kind = ConnectionType.CLIENT if is_client else ConnectionType.SERVER
@@ -59,13 +61,14 @@ class WebSocket:
         self._writing = anyio.Lock()
         self._max_message_bytes = max_message_bytes
         self._partial = bytearray()
-        self._end: WebSocketEnded | None = None  # raised after the last messages were returned
+        # Set when a close frame arrives; ``receive`` raises it after returning the preceding messages.
+        self._end: WebSocketEnded | None = None
 
     async def receive(self) -> list[bytes]:
-        """Return the messages that arrived, at least one; WebSocketEnded when there will be no more."""
+        """Wait for at least one message and return all that arrived. Raises WebSocketEnded once closed."""
         messages: list[bytes] = []
         while not messages:
-            if self._end is not None:  # wsproto would store further data without reading it
+            if self._end is not None:  # after a close frame, wsproto would buffer data without parsing it
                 raise self._end
             data, self._leftover = self._leftover or await self._read(), b""
             if not data:
@@ -92,7 +95,7 @@ class WebSocket:
             raise WebSocketEnded("takes nothing any more")
 
     async def close(self) -> None:
-        """Send a close frame, without waiting for that of the other side."""
+        """Send a close frame without waiting for the peer's reply."""
         from wsproto.events import CloseConnection
         from wsproto.utilities import LocalProtocolError
 
@@ -139,7 +142,10 @@ async def connect(
     headers: Iterable[tuple[str, str]] = (),
     max_message_bytes: int,
 ) -> AsyncIterator[WebSocket]:
-    """Open a WebSocket at an http or https URL. Raises RelayUnavailable; WebSocketEnded once it is open."""
+    """Open a WebSocket at an http or https URL.
+
+    Raises RelayUnavailable if connecting fails, and WebSocketEnded if the connection breaks later.
+    """
     loaded = await to_thread.run_sync(_load, needs_tls(url, proxy_url))
     import httpcore
     from wsproto.utilities import generate_accept_token, generate_nonce
@@ -202,7 +208,7 @@ async def connect(
 
 
 def _load(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import what a connection needs, in a thread; takes 11 ms and 0.5 MiB once, in addition to httpcore."""
+    """Import wsproto (11 ms, 0.5 MiB) and load the HTTP client. Blocks, so call it in a thread."""
     import wsproto  # noqa: F401
 
     return load_client(with_tls)

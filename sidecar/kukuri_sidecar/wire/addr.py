@@ -1,4 +1,4 @@
-"""Addresses of endpoints: socket addresses, host names and relay URLs; the parsed form of a *peer* string."""
+"""Address types and their parsers: socket addresses, host names, relay URLs and a peer's dialling hints."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PORT = 65535
-MAPPED_PREFIX = "fd15:70a:510b:"  # iroh src/socket/mapped_addrs.rs
-MAX_HOST_NAME_CHARS = 253  # RFC 1035 section 3.1: 255 bytes on the wire
+# Prefix of the virtual IPv6 addresses that stand for relayed peers (iroh src/socket/mapped_addrs.rs).
+MAPPED_PREFIX = "fd15:70a:510b:"
+MAX_HOST_NAME_CHARS = 253  # the longest name that fits DNS's 255-byte wire format (RFC 1035 section 3.1)
 MAX_RELAY_URL_CHARS = 512  # our limit: twice the longest host name; real URLs have 40 characters
 
 _IPV4_BYTES = 4
 _LABEL = re.compile(r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?", re.ASCII | re.IGNORECASE)
 _NUMBER = re.compile(r"[0-9]+|0x[0-9a-f]*", re.ASCII | re.IGNORECASE)
-_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)  # printable ASCII without spaces, an authority
+# Matches an http(s) URL of printable ASCII without spaces, whose authority part is not empty.
+_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)
 
 
 class SocketAddr(NamedTuple):
@@ -39,7 +41,8 @@ class SocketAddr(NamedTuple):
     def from_packed(cls, ip: bytes, port: int) -> SocketAddr:
         """Build from 4 or 16 address bytes in network order and a port 0-65535."""
         if len(ip) == _IPV4_BYTES:
-            return cls(f"{ip[0]}.{ip[1]}.{ip[2]}.{ip[3]}", port)  # three times as fast as ipaddress
+            # Formatting by hand is three times as fast as the ``ipaddress`` module.
+            return cls(f"{ip[0]}.{ip[1]}.{ip[2]}.{ip[3]}", port)
         return cls(str(ipaddress.IPv6Address(ip)), port)
 
     @property
@@ -97,7 +100,7 @@ class EndpointAddr(NamedTuple):
 
 
 class PeerHint(NamedTuple):
-    """The content of a *peer* string (id, ``id@host:port`` or ticket). The addresses may be wrong."""
+    """A peer as a user named it, parsed from an id, ``id@host:port`` or ticket. Addresses are unverified."""
 
     endpoint_id: EndpointId
     hosts: tuple[HostPort, ...] = ()
@@ -142,9 +145,9 @@ def is_mapped(host: str) -> bool:
 def is_relay_url(text: str) -> bool:
     """Say whether ``text`` can be a relay URL: http or https, printable ASCII, at most 512 characters.
 
-    iroh accepts any URL here, even ``data:x`` (tested with its 1.2.0 wheel). Callers drop those, because no
-    relay can be reached there. This is not a full URL check: the relay driver may still be unable to dial the
-    URL.
+    iroh accepts any URL as a relay URL, even ``data:x`` (tested with its 1.2.0 wheel), so callers use this
+    check to drop URLs that cannot lead to a relay. It is not a full validation: a URL that passes may still
+    be impossible to dial.
     """
     return len(text) <= MAX_RELAY_URL_CHARS and _RELAY_URL.fullmatch(text) is not None
 

@@ -10,8 +10,8 @@ import base64
 
 from kukuri_sidecar.errors import DecodeError
 
-BASE32 = "abcdefghijklmnopqrstuvwxyz234567"  # RFC 4648 section 6, in the case iroh prints
-ZBASE32 = "ybndrfg8ejkmcpqxot1uwisza345h769"  # z-base-32, as in pkarr's names
+BASE32 = "abcdefghijklmnopqrstuvwxyz234567"  # the alphabet of RFC 4648 section 6, lower-cased as in iroh
+ZBASE32 = "ybndrfg8ejkmcpqxot1uwisza345h769"  # the z-base-32 alphabet, which pkarr uses for public keys
 
 _TO_ZBASE32 = str.maketrans(BASE32, ZBASE32)
 _TO_BASE32 = str.maketrans(ZBASE32, BASE32)
@@ -24,7 +24,7 @@ def encode_base32(data: bytes) -> str:
 
 
 def decode_base32(text: str) -> bytes:
-    """Parse unpadded base32 of any case, as iroh does; DecodeError("base32", index of the bad character)."""
+    """Parse unpadded base32, ignoring case as iroh does. Raises DecodeError at the first bad character."""
     return _decode(text.lower() if text.isascii() else text, BASE32, "base32")
 
 
@@ -34,7 +34,7 @@ def encode_zbase32(data: bytes) -> str:
 
 
 def decode_zbase32(text: str) -> bytes:
-    """Parse lower-case z-base-32; DecodeError("zbase32", index of the bad character)."""
+    """Parse lower-case z-base-32. Raises DecodeError at the first bad character."""
     return _decode(text, ZBASE32, "zbase32")
 
 
@@ -46,6 +46,7 @@ def _decode(text: str, alphabet: str, codec: str) -> bytes:
         raise DecodeError(codec, len(text), "no whole number of bytes has this length")
     standard = text if alphabet is BASE32 else text.translate(_TO_BASE32)
     data = base64.b32decode(standard.upper() + "=" * (-len(text) % 8))
-    if encode_base32(data) != standard:  # base64.b32decode ignores these bits (RFC 4648 section 3.5)
+    # Re-encode to detect non-zero padding bits, which b32decode ignores (RFC 4648 section 3.5).
+    if encode_base32(data) != standard:
         raise DecodeError(codec, len(text) - 1, "unused bits of the last character are set")
     return data

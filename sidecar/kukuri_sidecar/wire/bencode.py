@@ -28,10 +28,10 @@ from kukuri_sidecar.errors import DecodeError
 Value: TypeAlias = "int | bytes | list[Value] | dict[bytes, Value]"
 Encodable: TypeAlias = "int | bytes | Sequence[Encodable] | Mapping[bytes, Encodable]"
 
-MAX_BYTES = 2_048  # the largest legal answer, 20 nodes and a value of 1,000 bytes, takes 1,757
+MAX_BYTES = 2_048  # the largest valid DHT response (20 nodes and a 1,000-byte value) has 1,757 bytes
 MAX_DEPTH = 8
-MAX_ITEMS = 512  # libtorrent allows 500
-MAX_DIGITS = 20  # a 64-bit integer has 19, an unsigned one 20
+MAX_ITEMS = 512  # limit on the values in one message, nested ones included; libtorrent allows 500
+MAX_DIGITS = 20  # enough decimal digits for any 64-bit integer, signed or unsigned
 
 _SIZE = re.compile(rb"(0|[1-9][0-9]{0,3}):")
 _INT = re.compile(rb"i(0|-?[1-9][0-9]{0,%d})e" % (MAX_DIGITS - 1))
@@ -79,7 +79,7 @@ def _write(value: Encodable, out: list[bytes]) -> None:
 
 
 def _read(data: bytes, at: int, depth: int, left: list[int]) -> tuple[Value, int]:
-    """Read the value at ``at`` and return it with its end.
+    """Read the value at offset ``at``; return the value and the offset just after it.
 
     ``left[0]`` is the number of items that the rest of the message may still have.
     """

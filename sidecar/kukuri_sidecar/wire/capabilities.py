@@ -22,22 +22,22 @@ _VERSION = 1
 class Capability(IntFlag):
     """What a sidecar understands beyond iroh-gossip."""
 
-    ENVELOPES = 1  # verifies signed envelopes v1
-    CONTROL = 2  # reads the trailing bytes of an empty IHave
-    COPIES = 4  # does not Prune a neighbor for a duplicate payload, and delays QUIC ACKs
+    ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
+    CONTROL = 2  # the peer reads control data appended to an empty IHave message
+    COPIES = 4  # the peer does not answer a duplicate payload with Prune, and it delays its QUIC ACKs
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:
-    """Return the trailing bytes for peer data or an empty IHave."""
+    """Encode the flags as a trailer, to be appended to gossip peer data or to an empty IHave message."""
     flags = int(capabilities)
     return _MAGIC + bytes([_VERSION]) + flags.to_bytes(max(1, (flags.bit_length() + 7) // 8), "little")
 
 
 def decode_capabilities(trailer: bytes) -> Capability | None:
-    """Parse trailing bytes; None if they are not ours. Unknown flags and newer versions are accepted."""
+    """Parse a capability trailer; None if it is not one. Unknown flags and newer versions are tolerated."""
     if len(trailer) <= len(_MAGIC) + 1 or len(trailer) > MAX_BYTES or not trailer.startswith(_MAGIC):
         return None
     return Capability(int.from_bytes(trailer[len(_MAGIC) + 1 :], "little") & int(OURS))

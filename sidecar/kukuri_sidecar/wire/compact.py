@@ -29,15 +29,16 @@ class NodeInfo(NamedTuple):
 
 
 def encode_peer(addr: SocketAddr) -> bytes:
-    """Return the 6 or 18 bytes of ``addr``."""
+    """Return ``addr`` in compact form: 6 bytes for IPv4, 18 for IPv6."""
     host, port = addr
-    # Three times as fast as the ``ipaddress`` module, and it runs eight times per answer.
+    # Parsing IPv4 by hand is three times as fast as ``ipaddress``, and this runs eight times per DHT
+    # response.
     packed = addr.packed if ":" in host else bytes(map(int, host.split(".")))
     return packed + port.to_bytes(_PORT_BYTES, "big")
 
 
 def decode_peer(data: bytes) -> SocketAddr:
-    """Parse 6 or 18 bytes. Raises DecodeError("compact")."""
+    """Parse a compact address of 6 bytes (IPv4) or 18 bytes (IPv6). Raises DecodeError("compact")."""
     if len(data) != PEER_BYTES and len(data) != PEER6_BYTES:
         raise DecodeError("compact", len(data), f"{PEER_BYTES} or {PEER6_BYTES} bytes expected")
     return SocketAddr.from_packed(data[:-_PORT_BYTES], int.from_bytes(data[-_PORT_BYTES:], "big"))

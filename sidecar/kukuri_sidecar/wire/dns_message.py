@@ -13,12 +13,13 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError, LocalProtocolError
 
-MAX_MESSAGE_BYTES = 1_232  # the largest size without IP fragmentation (DNS flag day 2020); pkarr has 1,000
+# The largest message that avoids IP fragmentation (DNS flag day 2020). pkarr needs only 1,000 bytes.
+MAX_MESSAGE_BYTES = 1_232
 MAX_RECORDS = 64
 MAX_TXT_STRINGS = 16
 MAX_JUMPS = 8
 MAX_EXPANDED_BYTES = 4_096
-MAX_NAME_BYTES = 255  # RFC 1035 section 3.1, length bytes and root included
+MAX_NAME_BYTES = 255  # includes the label length bytes and the root label (RFC 1035 section 3.1)
 MAX_LABEL_BYTES = 63
 MAX_STRING_BYTES = 255
 
@@ -29,7 +30,7 @@ FLAG_TRUNCATED = 0x0200
 RCODE_MASK = 0x000F
 
 HEADER = struct.Struct(">HHHHHH")
-RECORD = struct.Struct(">HHIH")  # type, class, ttl, size of the data
+RECORD = struct.Struct(">HHIH")  # the fixed fields of a resource record: type, class, TTL, data length
 _QUESTION_TAIL_BYTES = 4
 _POINTER = 0xC0
 _MAX_POINTER = 0x3FFF
@@ -44,7 +45,7 @@ class TxtRecord(NamedTuple):
 
 
 class RecordHead(NamedTuple):
-    """A record without its data, which has ``size`` bytes."""
+    """The header of a DNS resource record; ``size`` is the length of the data that follows it."""
 
     name: str
     type: int
@@ -54,13 +55,13 @@ class RecordHead(NamedTuple):
 
 
 class DnsMessage(NamedTuple):
-    """A message with its TXT answers. ``question`` is the queried name, in the form of ``TxtRecord.name``."""
+    """A parsed DNS message. ``question`` is the queried name, in lower case and without a final dot."""
 
     id: int
     flags: int
     records: tuple[TxtRecord, ...]
     question: str | None = None
-    ips: tuple[bytes, ...] = ()  # packed, from A and AAAA answers
+    ips: tuple[bytes, ...] = ()  # the addresses from A and AAAA answers, 4 or 16 bytes each
 
 
 def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_RESPONSE) -> bytes:
@@ -76,7 +77,7 @@ def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_R
 
 
 def decode_message(data: bytes) -> DnsMessage:
-    """Parse a message. The records of a truncated one are ignored. Raises DecodeError("dns")."""
+    """Parse a DNS message, ignoring its records if the TC flag is set. Raises DecodeError("dns")."""
     if len(data) > MAX_MESSAGE_BYTES:
         raise DecodeError("dns", MAX_MESSAGE_BYTES, f"more than {MAX_MESSAGE_BYTES} bytes")
     if len(data) < HEADER.size:
@@ -98,7 +99,7 @@ def decode_message(data: bytes) -> DnsMessage:
 
 
 def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> None:
-    """Append a record. ``written`` maps names to their offsets in ``out``, for compression; it grows."""
+    """Append a TXT record to ``out``, updating the name compression table ``written`` (name -> offset)."""
     name, ttl_s, strings = record
     if not strings or any(len(string) > MAX_STRING_BYTES for string in strings):
         raise LocalProtocolError(f"TXT strings of {[len(string) for string in strings]} bytes")
@@ -151,11 +152,11 @@ class Reader:
         return taken
 
     def head(self) -> RecordHead:
-        """Read a record up to its data."""
+        """Read the header of a resource record, stopping before its data."""
         return RecordHead(self.name(), *RECORD.unpack(self.take(RECORD.size)))
 
     def record(self) -> TxtRecord | bytes | None:
-        """Read one record: a TXT record or a packed IP address of class IN, otherwise None."""
+        """Read one record; return a TxtRecord, a packed IP address, or None for other types and classes."""
         name, type_, class_, ttl_s, size = self.head()
         if (type_, class_) != (TYPE_TXT, CLASS_IN):
             data = self.take(size)

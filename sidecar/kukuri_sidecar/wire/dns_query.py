@@ -1,4 +1,4 @@
-"""Codec for DNS queries (RFC 1035, RFC 6891) of a client, and for the answers of a server of TXT records.
+"""DNS codec (RFC 1035, RFC 6891) for queries, and for the responses of our server of TXT records.
 
 An answer repeats the question byte for byte, because clients compare it.
 """
@@ -33,8 +33,9 @@ SOA = 6
 _AUTHORITATIVE, _RECURSION_DESIRED = 0x0400, 0x0100
 _OPCODE_MASK = 0x7800
 _OPT = 41
-_QUESTION_TAIL = struct.Struct(">HH")  # type, class
-_TIMES = struct.Struct(">IIIII")  # of an SOA: serial, refresh, retry, expire, minimum
+_QUESTION_TAIL = struct.Struct(">HH")  # the fields after a question's name: type, class
+# The numeric fields of an SOA record: serial, refresh, retry, expire, minimum.
+_TIMES = struct.Struct(">IIIII")
 
 
 class Rcode(IntEnum):
@@ -54,7 +55,7 @@ class Question(NamedTuple):
     id: int
     flags: int
     name: str
-    """Lower case, without a final dot."""
+    """The queried name, in lower case and without a final dot."""
     type: int
     section: bytes
     """The question section as received. The answer repeats it, with the client's mix of upper and lower
@@ -65,7 +66,7 @@ class Question(NamedTuple):
 
 
 def encode_question(name: str, id: int, type_: int = TYPE_TXT) -> bytes:
-    """Return a query to a resolver for the records of ``name``. The answer may have 1,232 bytes."""
+    """Encode a recursive query for ``name`` that accepts answers of up to 1,232 bytes (EDNS)."""
     out = bytearray(HEADER.pack(id, _RECURSION_DESIRED, 1, 0, 0, 1))
     write_name(out, name, {})
     return bytes(out + _QUESTION_TAIL.pack(type_, CLASS_IN) + _opt())
@@ -82,7 +83,8 @@ def decode_question(data: bytes) -> Question:
     name = reader.name()
     at = HEADER.size
     while length := data[at]:
-        if length > MAX_LABEL_BYTES:  # a pointer, which would be wrong when the answer repeats it
+        if length > MAX_LABEL_BYTES:
+            # Reject compression pointers: they would be wrong once the question is copied into the answer.
             raise DecodeError("dns", at, "a question has no pointers")
         at += 1 + length
     type_, class_ = _QUESTION_TAIL.unpack(reader.take(_QUESTION_TAIL.size))
@@ -90,7 +92,8 @@ def decode_question(data: bytes) -> Question:
     if class_ not in (CLASS_IN, ANY):
         raise DecodeError("dns", reader.at, "not of class IN")
     max_bytes, has_edns = PLAIN_BYTES, False
-    for _ in range(min(additional, 2)):  # an OPT record, and perhaps a signature, which is ignored
+    # Look for the EDNS OPT record. The only other record expected here is a signature, which is ignored.
+    for _ in range(min(additional, 2)):
         reader.name()
         record_type, size, _, data_bytes = RECORD.unpack(reader.take(RECORD.size))
         reader.take(data_bytes)
@@ -142,14 +145,14 @@ def _write_soa(out: bytearray, zone: str, ttl_s: int, written: dict[str, int]) -
     write_name(out, zone, written)
     data_at = len(out) + RECORD.size
     out += bytes(RECORD.size)
-    write_name(out, zone, written)  # the primary's name is never used: there are no zone transfers
+    write_name(out, zone, written)  # MNAME (the primary server) is a dummy, as there are no zone transfers
     write_name(out, f"hostmaster.{zone}", written)
     out += _TIMES.pack(1, 3600, 600, 86_400, ttl_s)
     RECORD.pack_into(out, data_at - RECORD.size, SOA, CLASS_IN, ttl_s, len(out) - data_at)
 
 
 def _names_in(question: Question) -> dict[str, int]:
-    """Return the offsets of the question's name and its parents; empty if a label contains a dot."""
+    """Return a compression table (suffix -> offset) for the queried name; empty if a label contains a dot."""
     if "\\" in question.name or not question.name:
         return {}
     written, at = {}, HEADER.size

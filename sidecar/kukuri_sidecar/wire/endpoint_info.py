@@ -24,13 +24,15 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import SignedPacket, sign_packet
 
-TTL_S = 30  # iroh's DEFAULT_PKARR_TTL
+TTL_S = 30  # TTL of the published records, the same as iroh's DEFAULT_PKARR_TTL
 MAX_USER_DATA_BYTES = 245  # the 255 bytes of a TXT string, minus "user-data="
-MAX_OWN_DNS_BYTES = 500  # a DHT answer with this record and 20 nodes still needs no IP fragmentation
+# Size limit of the DNS message that we publish, so that a DHT response with it and 20 nodes is not
+# fragmented.
+MAX_OWN_DNS_BYTES = 500
 
 
 class EndpointData(NamedTuple):
-    """The addresses that an endpoint publishes. Its signature does not prove that they are correct."""
+    """The addresses that an endpoint publishes. They are its own claims, and may be wrong even if signed."""
 
     addresses: tuple[SocketAddr, ...] = ()
     relay_urls: tuple[str, ...] = ()
@@ -38,7 +40,7 @@ class EndpointData(NamedTuple):
 
 
 def record_name(endpoint_id: EndpointId, origin: str = "") -> str:
-    """Return the owner name of an endpoint's records; in DNS it is below ``origin``."""
+    """Return the DNS name of an endpoint's records: ``_iroh.<key>``, followed by ``origin`` if given."""
     name = f"_iroh.{encode_zbase32(endpoint_id)}"
     return f"{name}.{origin.removesuffix('.')}" if origin else name
 
@@ -48,9 +50,9 @@ def sign_endpoint_data(
 ) -> SignedPacket:
     """Return the signed packet with ``data``, in iroh's order: relays, addresses, user data.
 
-    To keep the DNS message within 500 bytes, the last addresses are left out, then the last relays. Raises
-    LocalProtocolError for user data above 245 bytes or an unusable relay URL. iroh reads a value only up to a
-    second ``=``.
+    To keep the DNS message within 500 bytes, addresses and then relays are dropped from the end of their
+    lists. Raises LocalProtocolError for user data above 245 bytes or an unusable relay URL. Note that iroh
+    truncates a value at the first ``=`` inside it.
     """
     if not all(map(is_relay_url, data.relay_urls)):
         raise LocalProtocolError(f"no relay URLs: {data.relay_urls}")
@@ -64,7 +66,8 @@ def sign_endpoint_data(
         dns = encode_answer([TxtRecord(name, ttl_s, (text,)) for text in texts])
         if len(dns) <= MAX_OWN_DNS_BYTES:
             return sign_packet(secret, dns, timestamp_us)
-        (addresses or relays).pop()  # the loop ends: name and user data alone take at most 338 bytes
+        # This never pops from an empty list: without addresses and relays, the message has at most 338 bytes.
+        (addresses or relays).pop()
 
 
 def parse_packet(packet: SignedPacket) -> EndpointData:

@@ -1,4 +1,4 @@
-"""Signed envelope v1: the author, time and sequence number of a gossip payload. It is the message's content.
+"""Signed envelope v1, which wraps a gossip payload with its author, timestamp and sequence number.
 
     off  size
       0     4  magic f5 53 47 31; f5 never starts UTF-8, so no text or JSON begins like this
@@ -23,7 +23,8 @@ from kukuri_sidecar.errors import DecodeError, LocalProtocolError
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 
-OVERHEAD_BYTES = 115  # header and signature; the largest payload is 3,942 bytes in the default frame
+# Size of header plus signature. With the default frame limit, that leaves 3,942 bytes for the payload.
+OVERHEAD_BYTES = 115
 FLAG_SEALED = 0x01
 FLAG_FRAGMENT = 0x02
 FLAG_FOREIGN_AUTHOR = 0x04
@@ -31,7 +32,7 @@ FLAG_FOREIGN_AUTHOR = 0x04
 _MAGIC = b"\xf5SG1"
 _CONTEXT = b"iroh-sidecar/gossip-envelope/1\x00"
 _KNOWN_FLAGS = FLAG_SEALED | FLAG_FRAGMENT | FLAG_FOREIGN_AUTHOR
-_HEADER = struct.Struct(">4sB32sHIII")  # the clock is 2 + 4 bytes
+_HEADER = struct.Struct(">4sB32sHIII")  # the 48-bit timestamp is packed as a u16 (H) and a u32 (I)
 
 
 class Envelope(NamedTuple):
@@ -44,7 +45,7 @@ class Envelope(NamedTuple):
     seq: int
     payload: bytes
     signed: bytes
-    """Everything before the signature."""
+    """The header and payload bytes, which the signature covers."""
     signature: bytes
 
 
@@ -70,7 +71,7 @@ def seal(
 
 
 def parse_envelope(content: bytes) -> Envelope | None:
-    """Parse a message's content; None if it is a plain message. The signature is not checked.
+    """Parse a gossip message's content without checking the signature; None if it is not an envelope.
 
     Raises DecodeError("envelope") for unknown flags, which mean a newer version. Such a message must be
     neither delivered nor forwarded.
@@ -94,5 +95,8 @@ def parse_envelope(content: bytes) -> Envelope | None:
 
 
 def verify_envelope(envelope: Envelope, topic_id: TopicId) -> bool:
-    """Say whether the author signed this for ``topic_id``. Takes 55 us: deduplicate and rate-limit first."""
+    """Return whether the author's signature is valid for ``topic_id``.
+
+    Verification takes 55 us, so callers should deduplicate and rate-limit messages first.
+    """
     return verify(envelope.author, _CONTEXT + topic_id + envelope.signed, envelope.signature)

@@ -29,37 +29,41 @@ from kukuri_sidecar.wire.postcard import (
 )
 
 ALPN = "/iroh-gossip/1"
-DEFAULT_MAX_MESSAGE_BYTES = 4_096  # iroh-gossip src/proto.rs:69
-MIN_MAX_MESSAGE_BYTES = 512  # iroh-gossip src/proto.rs:72
-MAX_ROUND = 0xFFFF  # u16; our counting stops here, whereas iroh-gossip adds without an overflow check
+DEFAULT_MAX_MESSAGE_BYTES = 4_096  # the same default as iroh-gossip (src/proto.rs:69)
+MIN_MAX_MESSAGE_BYTES = 512  # the lowest message size limit that iroh-gossip allows (src/proto.rs:72)
+# The hop count ("round") is a u16. We saturate at this value; iroh-gossip has no overflow check.
+MAX_ROUND = 0xFFFF
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-_TREE_MAGIC = b"\xe1ST"  # "source tree", our extension: trailing bytes of a Gossip message
+# Marks our extension to Gossip messages: a trailer that names the broadcast tree that the message follows.
+_TREE_MAGIC = b"\xe1ST"
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
-_GOSSIP_FIXED_BYTES = 2 + ID_BYTES + 2  # discriminants, id, scope with a round < 128
+# Overhead of a Gossip message: two enum tags, the id, and the scope tag with a one-byte hop count.
+_GOSSIP_FIXED_BYTES = 2 + ID_BYTES + 2
 _MIN_PEER_BYTES = ID_BYTES + 1
-_MAX_IHAVE_BYTES = ID_BYTES + 3  # a round takes up to 3 bytes
-_new_id = bytes.__new__  # skips the length check; the read after the id fails if the id is cut short
-_CONTENT_LENGTH_AT = 2 + ID_BYTES  # in a Gossip body
+_MAX_IHAVE_BYTES = ID_BYTES + 3  # an IHave entry is a message id and a hop count varint of up to 3 bytes
+# Builds an id without its length check, for speed. If the id is truncated, reading the next field fails.
+_new_id = bytes.__new__
+_CONTENT_LENGTH_AT = 2 + ID_BYTES  # offset of the content length in an encoded Gossip message
 
 
 class Priority(IntEnum):
-    """How much a peer wants to be our neighbor (HyParView p. 5)."""
+    """Priority of a Neighbor request; HIGH is accepted even if the active view is full (HyParView p. 5)."""
 
     HIGH = 0
     LOW = 1
 
 
 class PeerWithData(NamedTuple):
-    """A peer and its peer data (see ``peer_data``), None when unknown."""
+    """A peer's id and its encoded addresses (see ``peer_data``); ``data`` is None if they are unknown."""
 
     endpoint_id: EndpointId
     data: bytes | None
 
 
 class Join(NamedTuple):
-    """Asks to join the topic. ``data`` is the sender's peer data."""
+    """Asks to join the topic. ``data`` holds the sender's encoded addresses."""
 
     data: bytes | None
 
@@ -72,7 +76,7 @@ class ForwardJoin(NamedTuple):
 
 
 class Shuffle(NamedTuple):
-    """A sample of ``origin``'s views, sent on a random walk of ``ttl`` hops."""
+    """A sample of the peers that ``origin`` knows, sent on a random walk of ``ttl`` hops (HyParView)."""
 
     origin: EndpointId
     nodes: tuple[PeerWithData, ...]
@@ -80,7 +84,7 @@ class Shuffle(NamedTuple):
 
 
 class ShuffleReply(NamedTuple):
-    """A sample of the sender's views, sent directly to the origin of a Shuffle."""
+    """A sample of the peers that the sender knows, sent directly to the origin of a Shuffle."""
 
     nodes: tuple[PeerWithData, ...]
 
@@ -93,17 +97,21 @@ class Neighbor(NamedTuple):
 
 
 class Disconnect(NamedTuple):
-    """Ends the neighbor relation. ``alive``: the sender stays in the topic. ``respond`` is unused."""
+    """Drops the receiver as a neighbor.
+
+    ``alive`` is true if the sender stays in the topic. ``respond`` is unused.
+    """
 
     alive: bool
     respond: bool = False
 
 
 class Gossip(NamedTuple):
-    """A payload with the id that the sender claims. ``round`` counts hops; None means scope *neighbors*.
+    """A broadcast payload and its message id, which is not yet verified.
 
-    ``tree`` is our extension for sidecars: the first bytes of the id of the message whose broadcast tree this
-    one follows, or empty. Rust nodes ignore it and do not forward it.
+    ``round`` is the hop count, or None for a message to direct neighbors only. ``tree`` is our optional
+    extension: it names the broadcast tree to follow, by the id prefix of the message that built that tree.
+    Rust nodes ignore ``tree`` and do not forward it.
     """
 
     id: MessageId
@@ -113,18 +121,18 @@ class Gossip(NamedTuple):
 
 
 class Prune(NamedTuple):
-    """Asks for announcements instead of payloads, because the last payload was a duplicate."""
+    """Asks a neighbor that sent a duplicate to send only IHave announcements from now on (Plumtree)."""
 
 
 class Graft(NamedTuple):
-    """Asks for payloads instead of announcements, and for the payload ``id`` now if it is not None."""
+    """Asks a neighbor to push full payloads from now on, and to send message ``id`` if it is set."""
 
     id: MessageId | None
     round: int
 
 
 class IHave(NamedTuple):
-    """Announces payloads as (id, round) pairs."""
+    """Announces the messages that the sender has, as (message id, hop count) pairs."""
 
     items: tuple[tuple[MessageId, int], ...]
 
@@ -135,7 +143,7 @@ GossipMessage: TypeAlias = (
 
 
 def encode(message: GossipMessage) -> bytes:
-    """Return the body of ``message``. Rounds and TTLs must be 0-65535, which is not checked."""
+    """Encode ``message`` without a length prefix. The caller must keep rounds and TTLs within 0-65535."""
     if isinstance(message, Gossip):
         content = message.content
         round_ = message.round
@@ -173,9 +181,10 @@ def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
 
 
 def max_content_bytes(max_message_bytes: int) -> int:
-    """Return the largest content that fits a frame at rounds 0-127: 4057 for 4096.
+    """Return the largest Gossip content size that fits a frame, such as 4057 for a limit of 4096.
 
-    Higher rounds take a second byte. ``frame`` refuses a message that no longer fits because of it.
+    This assumes a hop count below 128. A higher count needs a longer varint, and ``frame`` refuses the
+    message if it then exceeds the limit.
     """
     room = max_message_bytes - 1 - _GOSSIP_FIXED_BYTES
     size = room
@@ -185,12 +194,12 @@ def max_content_bytes(max_message_bytes: int) -> int:
 
 
 def max_ihave_items(max_message_bytes: int) -> int:
-    """Return how many announcements fit a frame: 116 for 4096 (iroh-gossip src/proto/state.rs:49-56)."""
+    """Return how many IHave entries fit a frame: 116 in 4096 bytes (iroh-gossip src/proto/state.rs:49-56)."""
     return (max_message_bytes - ID_BYTES - 1 - 3) // _MAX_IHAVE_BYTES
 
 
 def frame(body: bytes, max_bytes: int) -> bytes:
-    """Return ``body`` after its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
+    """Prefix ``body`` with its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
 
     Receivers accept a body of exactly ``max_bytes`` but cannot forward it: after such an attempt, an
     iroh-gossip node sends nothing more to its neighbors.
@@ -209,10 +218,10 @@ def stream_header(topic_id: TopicId) -> bytes:
 
 
 class FrameReader:
-    """Splits an incoming stream into bodies.
+    """Splits an incoming stream into length-prefixed frames and returns their bodies.
 
-    It buffers at most one incomplete frame (4 + ``max_bytes`` bytes) and allocates nothing for a length that
-    is only declared. Each byte is copied a fixed number of times.
+    It buffers at most one incomplete frame (4 + ``max_bytes`` bytes) and allocates memory only for bytes that
+    have arrived. Each byte is copied a fixed number of times.
     """
 
     __slots__ = ("_limit_of", "_max_bytes", "_needed", "_partial", "failure", "topic_id")
@@ -222,7 +231,7 @@ class FrameReader:
         self._max_bytes = max_bytes
         self._limit_of = limit_of
         self._partial = bytearray()
-        self._needed = LENGTH_BYTES  # bytes that the partial frame needs before it can be parsed
+        self._needed = LENGTH_BYTES  # the length that ``_partial`` must reach before parsing resumes
         self.failure: DecodeError | None = None
         """Why the stream cannot be read any further; ``feed`` raises it from now on."""
         self.topic_id: TopicId | None = None
@@ -280,7 +289,7 @@ class FrameReader:
 
 
 def _decode(body: bytes) -> tuple[GossipMessage, int]:
-    """Return the message and where it ends."""
+    """Parse ``body``; return the message and the offset just after it."""
     try:
         layer, kind = body[0], body[1]
         if layer == 1 and kind == 0:
@@ -300,7 +309,7 @@ def _read_gossip(body: bytes) -> tuple[Gossip, int]:
     if size >= 0x80:
         size, start = read_varint(body, _CONTENT_LENGTH_AT)
     end = start + size
-    scope = body[end]  # IndexError if anything before it is cut short
+    scope = body[end]  # a truncated id or content raises IndexError here, which ``_decode`` handles
     if scope == 1:
         round_, next_ = None, end + 1
     elif scope == 0:
@@ -319,10 +328,11 @@ def _read_gossip(body: bytes) -> tuple[Gossip, int]:
 def _read_ihave(body: bytes) -> tuple[IHave, int]:
     count, offset = read_varint(body, 2)
     items = []
-    for _ in range(count):  # each item takes bytes, so a wrong count soon ends in an error
+    # ``count`` needs no limit: each item consumes input, so a forged count fails at the end of the body.
+    for _ in range(count):
         end = offset + ID_BYTES
         id_ = _new_id(MessageId, body[offset:end])
-        round_ = body[end]  # IndexError when the id is cut short
+        round_ = body[end]  # a truncated id raises IndexError here, which ``_decode`` handles
         offset = end + 1
         if round_ >= 0x80:
             round_, offset = read_u16(body, end)
@@ -381,7 +391,7 @@ def _read_disconnect(body: bytes) -> tuple[Disconnect, int]:
 
 def _read_peer(body: bytes, offset: int) -> tuple[PeerWithData, int]:
     end = offset + ID_BYTES
-    data, next_ = read_option_bytes(body, end)  # fails when the id is cut short
+    data, next_ = read_option_bytes(body, end)  # this also raises if the preceding id is truncated
     return PeerWithData(_new_id(EndpointId, body[offset:end]), data), next_
 
 

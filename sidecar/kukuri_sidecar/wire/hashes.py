@@ -1,4 +1,4 @@
-"""Ids derived by hashing: of gossip messages and of topics."""
+"""Hash functions that derive the ids of gossip messages and topics."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def message_id(content: bytes) -> MessageId:
 def proof_bits(endpoint_id: EndpointId) -> int:
     """Return an endpoint id's proof of work: the leading zero bits of BLAKE3("kukuri/pow/1" + id).
 
-    An id with n zero bits takes about 2**n keys to find, at 60 us each.
+    Finding an id with n zero bits means generating about 2**n keys, at 60 us per key.
     """
     digest = blake3(b"kukuri/pow/1" + endpoint_id).digest()
     return 8 * len(digest) - int.from_bytes(digest, "big").bit_length()

@@ -26,14 +26,14 @@ from kukuri_sidecar.wire.postcard import (
     read_u16,
 )
 
-MAX_ADDRESSES = 8  # as in peer data
+MAX_ADDRESSES = 8  # the same limit as for the addresses that we advertise in gossip
 MAX_BYTES = 256
 _MAGIC = b"\xe1SW\x01"
 _LEAST_ADDRESS_BYTES = 6
 
 
 class HolePunchMessage(NamedTuple):
-    """One message. ``number`` is 0-65535. The addresses are unverified."""
+    """A hole punching request or answer. ``number`` (0-65535) names the attempt; addresses are unverified."""
 
     number: int
     is_answer: bool

@@ -23,21 +23,23 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from kukuri_sidecar.errors import DecodeError
 
 KEY_BYTES = 32
-OVERHEAD_BYTES = 56  # length, ephemeral key, tag
+OVERHEAD_BYTES = 56  # encryption adds the key length (8), the ephemeral key (32) and the AEAD tag (16)
 
-_KEM_SUITE = b"KEM\x00\x20"  # DHKEM(X25519, HKDF-SHA256)
-_HPKE_SUITE = b"HPKE\x00\x20\x00\x01\x00\x03"  # ..., HKDF-SHA256, ChaCha20Poly1305
+_KEM_SUITE = b"KEM\x00\x20"  # RFC 9180's suite_id for DHKEM(X25519, HKDF-SHA256)
+# RFC 9180's suite_id for DHKEM(X25519, HKDF-SHA256) with HKDF-SHA256 and ChaCha20Poly1305.
+_HPKE_SUITE = b"HPKE\x00\x20\x00\x01\x00\x03"
 _VERSION = b"HPKE-v1"
 _BASE_MODE = b"\x00"
 _NONCE_BYTES = 12
 _LENGTH = KEY_BYTES.to_bytes(8, "little")
 _HEADER_BYTES = len(_LENGTH) + KEY_BYTES
-_INFO = b"arbitrary_info_bytes"  # the Rust crate really uses these placeholder strings
+# These look like placeholders, but must match the strings in the Rust crate ed25519-dalek-hpke.
+_INFO = b"arbitrary_info_bytes"
 _ASSOCIATED_DATA = b"arbitrary_seal_bytes"
 
 
 def seal(receiver_seed: bytes, plaintext: bytes, ephemeral: bytes) -> bytes:
-    """Encrypt for the Ed25519 key of ``receiver_seed``; both sides know this seed where ``seal`` is used.
+    """Encrypt to the Ed25519 key derived from ``receiver_seed``, a secret that both sides share.
 
     ``ephemeral`` must be 32 fresh random bytes. If they are ever reused, the plaintext can be recovered.
     """
@@ -49,7 +51,7 @@ def seal(receiver_seed: bytes, plaintext: bytes, ephemeral: bytes) -> bytes:
 
 
 def open_sealed(seed: bytes, data: bytes) -> bytes:
-    """Decrypt with the 32-byte Ed25519 ``seed``. Raises DecodeError("hpke") if ``data`` is not for it."""
+    """Decrypt with the 32-byte Ed25519 ``seed``. Raises DecodeError("hpke") for a wrong key or bad data."""
     if len(data) < OVERHEAD_BYTES:
         raise DecodeError("hpke", len(data), f"{OVERHEAD_BYTES} bytes expected")
     if not data.startswith(_LENGTH):

@@ -8,7 +8,7 @@ from kukuri_sidecar.errors import DecodeError
 
 ID_BYTES = 32
 DHT_ID_BYTES = 20
-SHORT_HEX_DIGITS = 10  # as iroh-base prints ids in logs
+SHORT_HEX_DIGITS = 10  # logs abbreviate ids to this length, as iroh-base does
 
 
 class _Id(bytes):

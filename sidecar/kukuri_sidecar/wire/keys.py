@@ -20,7 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-MAX_CHECKED_IDS = 4_096  # our limit: twice the full passive views of 64 topics; 0.7 MB when full
+# Size of the cache of validated ids (0.7 MB when full): twice the peers that 64 topics' passive views hold.
+MAX_CHECKED_IDS = 4_096
 
 
 class SecretKey:
@@ -73,9 +74,10 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:
     """Say whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
 
-    libsodium is stricter than Rust's decoder: it also refuses low-order and non-canonical points, which iroh
-    forwards but never accepts in a handshake. So drop only the *entry* with a bad id, not the whole frame.
-    Never forward a bad id: a Rust peer stops reading the stream if an id is not a curve point.
+    libsodium is stricter than iroh's decoder: it also refuses low-order and non-canonical points, which iroh
+    forwards but never accepts in a handshake. Honest peers can therefore send such ids, so callers should
+    skip the id and keep the rest of the message. Never forward an invalid id: a Rust peer stops reading the
+    stream if an id is not a curve point.
     """
     return _is_valid_point(endpoint_id)
 

@@ -15,16 +15,18 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, Target
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
-VERSION = b"KS\x00\x01"  # exactly 4 bytes: mainline's decoder drops messages with any other length
-TID_BYTES = 4  # of our queries; mainline >= 6 drops queries with any other length
-MAX_TID_BYTES = 64  # of queries from others; our answers repeat them
-MAX_TOKEN_BYTES = 64  # bittorrent-dht has 20, libtorrent and mainline 4
+# Our client version. It must have 4 bytes, or the Rust crate mainline drops the message.
+VERSION = b"KS\x00\x01"
+# Length of our transaction ids. The Rust crate mainline (6 and later) drops queries with any other length.
+TID_BYTES = 4
+MAX_TID_BYTES = 64  # limit on a received transaction id, which our response has to echo
+MAX_TOKEN_BYTES = 64  # limit on a write token; bittorrent-dht uses 20 bytes, libtorrent and mainline 4
 
 
 class ErrorCode(IntEnum):
     """Error codes of BEP 5 and BEP 44. Unknown codes are kept as plain numbers."""
 
-    UNREADABLE = 0  # never sent: stands for a malformed answer
+    UNREADABLE = 0  # our decoder reports a malformed response with this code; it is never sent
     GENERIC = 201
     SERVER = 202
     PROTOCOL = 203
@@ -37,14 +39,11 @@ class ErrorCode(IntEnum):
 
 
 class Want(IntFlag):
-    """Address families of the nodes in an answer (BEP 32). ``NOTHING`` means the family of the datagram."""
+    """Address families of the nodes that a query asks for (BEP 32); ``NOTHING`` means the query's family."""
 
     NOTHING = 0
     NODES = 1
     NODES6 = 2
-
-
-# --- arguments of queries ------------------------------------------------------------------------------
 
 
 class Ping(NamedTuple):
@@ -52,7 +51,7 @@ class Ping(NamedTuple):
 
 
 class FindNodeQuery(NamedTuple):
-    """Asks for the nodes closest to ``target``. Unknown methods with a target are decoded as this one."""
+    """Asks for the nodes closest to ``target``. An unknown method with a target also decodes to this."""
 
     target: Target
     want: Want = Want.NOTHING
@@ -79,10 +78,11 @@ class AnnouncePeerQuery(NamedTuple):
 
 
 class Get(NamedTuple):
-    """Asks for the item at ``target``. The value is left out unless its seq is greater than ``seq``.
+    """Asks for the BEP 44 item at ``target``. The response omits the value unless it is newer than ``seq``.
 
-    Look-ups of mutable items always give a seq (0 if none is known). ``token`` is our extension: it validates
-    the sender's address after an answer that withheld the value. Other nodes ignore it.
+    Our lookups of mutable items always set ``seq`` (0 if unknown). ``token`` is our extension: if a node
+    withholds the value from an unvalidated address, we ask again with its token to prove our address. Other
+    implementations ignore the token.
     """
 
     target: Target
@@ -92,7 +92,7 @@ class Get(NamedTuple):
 
 
 class PutMutableQuery(NamedTuple):
-    """Asks to store ``item``; with ``cas``, only if the stored seq equals it."""
+    """Asks to store ``item``. If ``cas`` (compare-and-swap) is set, the stored item's seq must equal it."""
 
     item: MutableItem
     token: bytes
@@ -125,9 +125,6 @@ Args: TypeAlias = (
 )
 
 
-# --- messages ------------------------------------------------------------------------------------------
-
-
 class Query(NamedTuple):
     """A valid query."""
 
@@ -140,7 +137,7 @@ class Query(NamedTuple):
 
 
 class BadQuery(NamedTuple):
-    """An invalid query, to be answered with this error."""
+    """An invalid query, with the error code and text to send in response."""
 
     tid: bytes
     code: ErrorCode
@@ -148,7 +145,7 @@ class BadQuery(NamedTuple):
 
 
 class Samples(NamedTuple):
-    """Result of ``sample_infohashes``: the node stores ``total``; ask again after ``interval_s``."""
+    """A sample of the ``total`` infohashes that a node stores, which it renews every ``interval_s``."""
 
     interval_s: int
     total: int
@@ -156,7 +153,7 @@ class Samples(NamedTuple):
 
 
 class Response(NamedTuple):
-    """An answer. Its fields depend on the query; None or empty means absent."""
+    """A successful KRPC response. Fields that the response did not contain are None or empty."""
 
     tid: bytes
     sender_id: DhtNodeId

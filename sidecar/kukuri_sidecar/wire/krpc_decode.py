@@ -44,15 +44,15 @@ from kukuri_sidecar.wire.krpc import (
 )
 from kukuri_sidecar.wire.mutable_item import MAX_SALT_BYTES, MAX_SEQ, MAX_VALUE_BYTES, MutableItem
 
-MAX_TEXT_CHARS = 100  # of a received error text, for logs
-MAX_VERSION_BYTES = 16  # real ones have 4
+MAX_TEXT_CHARS = 100  # received error messages are truncated to this length for logging
+MAX_VERSION_BYTES = 16  # a longer client version field is ignored; real clients send 4 bytes
 
 _Dict = dict[bytes, Value]
 _WANT = {b"n4": Want.NODES, b"n6": Want.NODES6}
 
 
 class _Refused(Exception):
-    """The query must be answered with this error."""
+    """Raised while parsing an invalid query; carries the KRPC error to send in response."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(text)
@@ -116,7 +116,8 @@ def _parse_args(method: Value | None, args: _Dict) -> Args:
             return _put(args)
         case b"sample_infohashes":
             return SampleInfohashes(_target(args, b"target"), _parse_want(args))
-    for key in (b"target", b"info_hash"):  # methods of other BEPs count as find_node, as in libtorrent
+    # Treat an unknown method that has a target as find_node, as libtorrent does.
+    for key in (b"target", b"info_hash"):
         target = args.get(key)
         if isinstance(target, bytes) and len(target) == DHT_ID_BYTES:
             return FindNodeQuery(Target(target), _parse_want(args))

@@ -29,7 +29,7 @@ _WANT_NAMES = ((Want.NODES, b"n4"), (Want.NODES6, b"n6"))
 
 
 def encode(message: Query | Response | Error) -> bytes:
-    """Return the datagram. Only queries get a read-only flag: mainline ignores answers that have one."""
+    """Encode a datagram. Only queries get the read-only flag: Rust's mainline ignores responses with it."""
     fields: _Fields = {b"t": message.tid}
     if message.version is not None:
         fields[b"v"] = message.version
@@ -77,7 +77,7 @@ def _args(args: Args) -> tuple[bytes, _Fields]:
                 b"token": token,
                 b"v": item.value,
             }
-            if item.salt:  # bittorrent-dht fails on an empty one
+            if item.salt:  # omit an empty salt, which the bittorrent-dht library cannot handle
                 put[b"salt"] = item.salt
             return b"put", put | ({} if cas is None else {b"cas": cas})
         case PutImmutableQuery(value, token):

@@ -54,17 +54,19 @@ from kukuri_sidecar.wire.dns_message import (
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
 MAX_MESSAGE_BYTES = 1_472  # swarm-discovery's buffer size: the UDP payload of one Ethernet frame
-TTL_S = 120  # as in swarm-discovery, and usual for mDNS
+TTL_S = 120  # TTL of our records: the usual value for mDNS, also used by swarm-discovery
 TAG_BYTES = 3
-MAX_TAGS = 120  # two strings of a TXT record
-MAX_WANTED = 8  # endpoints named in one question: we dial at most as many at a time
-MARK = b"\x07_irohv1"  # in every message about iroh nodes; others are dropped without parsing
+MAX_TAGS = 120  # this many topic tags fit into two TXT strings in base64
+MAX_WANTED = 8  # limit on the endpoints that one query asks for; we never dial more at a time
+# Every mDNS message about iroh nodes contains this label, so messages without it are dropped unparsed.
+MARK = b"\x07_irohv1"
 
 _SERVICE = "_irohv1._udp.local"
 _HOSTS = ".local"
 _TYPE_A, _TYPE_PTR, _TYPE_AAAA, _TYPE_SRV = 1, 12, 28, 33
 _FLAG_AUTHORITATIVE = 0x0400
-_UNICAST_WANTED = 0x8000  # bit of a question's class (RFC 6762 section 5.4), ignored: we answer by multicast
+# The "unicast response" bit of a question's class (RFC 6762 section 5.4). We ignore it and always multicast.
+_UNICAST_WANTED = 0x8000
 _IP_BYTES = {_TYPE_A: 4, _TYPE_AAAA: 16}
 _QUESTION_BYTES = 4
 _TAGS_KEY = b"t="
@@ -80,20 +82,23 @@ class LocalRecord(NamedTuple):
 
     endpoint_id: EndpointId
     addresses: tuple[SocketAddr, ...]
-    relay_urls: tuple[str, ...] = ()  # at most one
-    topic_tags: tuple[bytes, ...] | None = None  # None for a plain iroh node
+    relay_urls: tuple[str, ...] = ()  # an mDNS record carries at most one relay URL
+    # Short hashes of the endpoint's topics; None for a plain iroh node, which does not announce topics.
+    topic_tags: tuple[bytes, ...] | None = None
 
 
 class LocalMessage(NamedTuple):
-    """A parsed message. A question contains no records."""
+    """A parsed mDNS message: either a query (``is_question``) or a response with records."""
 
     is_question: bool = False
     records: tuple[LocalRecord, ...] = ()
-    gone: tuple[EndpointId, ...] = ()  # endpoints that said goodbye
-    wanted: tuple[bytes, ...] = ()  # of a question: a salt, then the tags of the wanted endpoints
+    gone: tuple[EndpointId, ...] = ()  # endpoints that withdrew their records with an mDNS goodbye
+    # Set only in queries: a salt, followed by a salted hash of each endpoint id that the sender is looking
+    # for.
+    wanted: tuple[bytes, ...] = ()
 
     def wants(self, endpoint_id: EndpointId) -> bool:
-        """Say whether this question looks for ``endpoint_id``."""
+        """Return whether this mDNS query asks specifically for ``endpoint_id``."""
         return bool(self.wanted) and _wanted_tag(self.wanted[0], endpoint_id) in self.wanted[1:]
 
 
@@ -104,9 +109,9 @@ def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) 
 
 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
-    """Return a question to all iroh nodes. Those in ``wanted``, at most ``MAX_WANTED``, always answer.
+    """Encode an mDNS query for all iroh nodes. The first ``MAX_WANTED`` in ``wanted`` always answer.
 
-    ``salt`` is 3 random bytes, so that observers cannot see whether two questions want the same endpoint.
+    ``salt`` is 3 random bytes, so that observers cannot see whether two queries ask for the same endpoint.
     """
     tags = [_wanted_tag(salt, endpoint_id) for endpoint_id in wanted][:MAX_WANTED]
     out, names = bytearray(HEADER.pack(0, 0, 1, 0, 0, bool(tags))), dict[str, int]()
@@ -119,12 +124,12 @@ def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_B
 
 
 def is_question(data: bytes) -> bool:
-    """Say whether one of our own messages is a question."""
+    """Return whether ``data``, an mDNS message that we encoded, is a query and not a response."""
     return not data[2] & FLAG_RESPONSE >> 8
 
 
 def encode_record(record: LocalRecord) -> bytes:
-    """Return the answer with ``record``. There is room for 16 addresses and 120 tags."""
+    """Encode the mDNS response that announces ``record``. It has room for 16 addresses and 120 topic tags."""
     message = _Message()
     label = encode_base32(record.endpoint_id)
     owner = f"{label}.{_SERVICE}"
@@ -151,7 +156,7 @@ def encode_record(record: LocalRecord) -> bytes:
 
 
 def encode_goodbye(endpoint_id: EndpointId) -> bytes:
-    """Return the answer that withdraws our record."""
+    """Encode the mDNS goodbye (a PTR record with TTL 0) that withdraws our record."""
     message = _Message()
     message.pointer(f"{encode_base32(endpoint_id)}.{_SERVICE}", 0)
     return message.finish(message.count)
@@ -186,7 +191,7 @@ def decode(data: bytes) -> LocalMessage:
 
 
 class _Message:
-    """An answer under construction."""
+    """Builds an mDNS response record by record."""
 
     def __init__(self) -> None:
         self._out = bytearray(HEADER.size)
@@ -205,13 +210,13 @@ class _Message:
         self._named(owner, _TYPE_SRV, TTL_S, bytes(4) + port.to_bytes(2, "big"), target)
 
     def finish(self, answers: int) -> bytes:
-        """Return the message; the records beyond the first ``answers`` are additional."""
+        """Return the message. The first ``answers`` records are answers, the rest the additional section."""
         flags = FLAG_RESPONSE | _FLAG_AUTHORITATIVE
         HEADER.pack_into(self._out, 0, 0, flags, 0, answers, 0, self.count - answers)
         return bytes(self._out)
 
     def _named(self, owner: str, type_: int, ttl_s: int, data: bytes, name: str) -> None:
-        """Write a record whose data end in a name."""
+        """Append a PTR or SRV record, whose RDATA is ``data`` followed by the domain name ``name``."""
         write_name(self._out, owner, self._names)
         head = len(self._out)
         self._out += RECORD.pack(type_, CLASS_IN, ttl_s, 0) + data
@@ -222,12 +227,14 @@ class _Message:
 
 
 class _Answers:
-    """Combines the records of one message."""
+    """Collects the DNS records of one mDNS response and groups them by endpoint."""
 
     def __init__(self) -> None:
-        self._services: dict[str, list[tuple[str, int]]] = {}  # host name -> (service name, port)
-        self._addresses: dict[str, dict[SocketAddr, None]] = {}  # by host name
-        self._texts: dict[str, list[bytes]] = {}  # TXT strings by service name
+        # Maps each SRV target host to the (service instance name, port) pairs that point to it.
+        self._services: dict[str, list[tuple[str, int]]] = {}
+        # Maps each service instance name to its addresses; the inner dict serves as an ordered set.
+        self._addresses: dict[str, dict[SocketAddr, None]] = {}
+        self._texts: dict[str, list[bytes]] = {}  # maps each service instance name to its TXT strings
         self._ended: dict[str, None] = {}
 
     def answer(self, reader: Reader) -> None:
@@ -275,7 +282,7 @@ def _endpoint_id(owner: str) -> EndpointId | None:
 
 
 def _read_texts(texts: Sequence[bytes]) -> tuple[tuple[str, ...], tuple[bytes, ...] | None]:
-    """Return the relay, as a tuple of one or none, and the topic tags."""
+    """Parse TXT strings into (relay URLs, topic tags): at most one URL, and None if tags are absent."""
     urls = (text.removeprefix(_RELAY_KEY) for text in texts if text.startswith(_RELAY_KEY))
     relay = next((url.decode("latin-1") for url in urls), "")
     lists = [text.removeprefix(_TAGS_KEY) for text in texts if text.startswith(_TAGS_KEY)]
@@ -288,7 +295,7 @@ def _wanted_tag(salt: bytes, endpoint_id: EndpointId) -> bytes:
 
 
 def _read_wanted(reader: Reader) -> tuple[bytes, ...]:
-    """Return the salt and tags after a question; nothing if another program wrote something else there."""
+    """Read the salt and endpoint hashes from a query's TXT record; empty if it is not our extension."""
     with suppress(DecodeError):
         name, type_, _, _, size = reader.head()
         if (name, type_) == (_SERVICE, TYPE_TXT):

@@ -15,7 +15,7 @@ from kukuri_sidecar.wire.bencode import Encoded
 from kukuri_sidecar.wire.ids import EndpointId, Target
 from kukuri_sidecar.wire.keys import SecretKey, verify
 
-MAX_VALUE_BYTES = 1_000  # bencoded (BEP 44)
+MAX_VALUE_BYTES = 1_000  # BEP 44's limit on the size of a value after bencoding
 MAX_SALT_BYTES = 64
 MAX_SEQ = (1 << 63) - 1
 
@@ -24,7 +24,7 @@ class MutableItem(NamedTuple):
     """A signed value. It is unverified until ``is_genuine`` returns True."""
 
     public_key: EndpointId
-    """The Ed25519 key that owns the item: an endpoint's for pkarr, a topic's for rendezvous records."""
+    """The Ed25519 key that signs the item: an endpoint's key (pkarr), or a key derived from a topic."""
     seq: int
     value: Encoded
     signature: bytes

@@ -21,12 +21,12 @@ from kukuri_sidecar.wire.postcard import (
     read_varint,
 )
 
-# A Shuffle with the data of 8 peers must stay below 4,096 bytes: an iroh-gossip node that tries to send a
-# larger one sends nothing more to its neighbors.
+# These limits keep a Shuffle message with the data of 8 peers below 4,096 bytes. An iroh-gossip node that
+# tries to send a larger message stops sending to its neighbors altogether.
 MAX_OWN_ADDRESSES = 8
 MAX_OWN_BYTES = 256
 MAX_EXTENSION_BYTES = 32
-MAX_KEPT_ADDRESSES = 32  # per peer; a host with many interfaces has about 20
+MAX_KEPT_ADDRESSES = 32  # limit on the addresses kept per peer; a machine with many interfaces has about 20
 
 
 class PeerData(NamedTuple):
@@ -63,7 +63,7 @@ def encode_peer_data(relay_url: str | None, addrs: Iterable[SocketAddr], extensi
 
 
 def decode_peer_data(data: bytes) -> PeerData:
-    """Parse a peer's data; no bytes give an empty result. Raises DecodeError("peer_data").
+    """Parse a peer's encoded addresses; empty input is valid. Raises DecodeError("peer_data").
 
     Only the first 32 addresses are kept. An unusable relay URL becomes None.
     """
@@ -81,7 +81,8 @@ def _decode(data: bytes) -> PeerData:
         relay_url = None
     count, offset = read_varint(data, offset)
     addresses: dict[SocketAddr, None] = {}
-    for _ in range(count):  # each entry takes bytes, so a wrong count soon ends in an error
+    # ``count`` needs no limit: each entry consumes input, so a forged count fails at the end of the data.
+    for _ in range(count):
         addr, offset = read_socket_addr(data, offset)
         if len(addresses) < MAX_KEPT_ADDRESSES:
             addresses[addr] = None

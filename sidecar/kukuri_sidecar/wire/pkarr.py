@@ -22,13 +22,13 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
-MAX_DNS_BYTES = 996  # bencoded, these take the 1,000 bytes that the DHT accepts
-MAX_READ_DNS_BYTES = 1_000  # the limit of relays
+MAX_DNS_BYTES = 996  # with its 4-byte bencode prefix, such a message reaches the DHT's 1,000-byte limit
+MAX_READ_DNS_BYTES = 1_000  # received DNS messages may be this large, because pkarr relays allow it
 
 _TIMESTAMP_BYTES = 8
 _HEADER_BYTES = SIGNATURE_BYTES + _TIMESTAMP_BYTES
 
-MAX_PAYLOAD_BYTES = _HEADER_BYTES + MAX_READ_DNS_BYTES  # of a relay's body
+MAX_PAYLOAD_BYTES = _HEADER_BYTES + MAX_READ_DNS_BYTES  # the largest HTTP body to or from a pkarr relay
 
 
 class SignedPacket(NamedTuple):
@@ -44,7 +44,7 @@ class SignedPacket(NamedTuple):
         return self.public_key + self.to_relay_payload()
 
     def to_relay_payload(self) -> bytes:
-        """Return the body of a relay's PUT or GET."""
+        """Return the packet without its key, which is the HTTP body format of pkarr relays."""
         return self.signature + self.timestamp_us.to_bytes(_TIMESTAMP_BYTES, "big") + self.dns
 
     def to_item(self) -> MutableItem:
@@ -63,7 +63,7 @@ class SignedPacket(NamedTuple):
 
 
 def sign_packet(secret: SecretKey, dns: bytes, timestamp_us: int) -> SignedPacket:
-    """Return the signed packet. Every packet of a key needs a timestamp of its own.
+    """Sign the DNS message ``dns``. Never use the same timestamp twice with one key.
 
     Raises LocalProtocolError above ``MAX_DNS_BYTES``, or for a timestamp that is not a valid BEP 44 seq.
     """
@@ -72,14 +72,14 @@ def sign_packet(secret: SecretKey, dns: bytes, timestamp_us: int) -> SignedPacke
 
 
 def decode_signed_packet(data: bytes) -> SignedPacket:
-    """Parse the canonical form and check its signature. Raises DecodeError("pkarr")."""
+    """Parse a packet that starts with its public key, and verify it. Raises DecodeError("pkarr")."""
     if len(data) < ID_BYTES:
         raise DecodeError("pkarr", len(data), "ends inside the key")
     return _decode(EndpointId(data[:ID_BYTES]), data[ID_BYTES:], ID_BYTES)
 
 
 def decode_relay_payload(public_key: EndpointId, payload: bytes) -> SignedPacket:
-    """Parse a relay's body for ``public_key`` and check its signature. Raises DecodeError("pkarr")."""
+    """Parse a pkarr relay's HTTP body and verify it against ``public_key``. Raises DecodeError("pkarr")."""
     return _decode(public_key, payload, 0)
 
 

@@ -52,7 +52,7 @@ def read_varint(buffer: bytes, offset: int, bits: int = U64_BITS) -> tuple[int, 
 
 
 def read_u16(buffer: bytes, offset: int) -> tuple[int, int]:
-    """Read a u16: a port, a round, a TTL."""
+    """Read a varint of at most 16 bits, such as a port or a TTL."""
     return read_varint(buffer, offset, U16_BITS)
 
 
@@ -65,7 +65,7 @@ def read_exact(buffer: bytes, offset: int, size: int) -> tuple[bytes, int]:
 
 
 def read_tag(buffer: bytes, offset: int, count: int) -> tuple[int, int]:
-    """Read a discriminant below ``count`` <= 128: an enum variant, an option, a bool."""
+    """Read the one-byte tag of an enum, option or bool that has ``count`` variants (at most 128)."""
     if offset >= len(buffer):
         raise DecodeError("postcard", len(buffer), "ends before a discriminant")
     tag = buffer[offset]
@@ -75,13 +75,13 @@ def read_tag(buffer: bytes, offset: int, count: int) -> tuple[int, int]:
 
 
 def read_bool(buffer: bytes, offset: int) -> tuple[bool, int]:
-    """Read ``00`` or ``01``."""
+    """Read a bool, encoded as the byte 0 or 1."""
     tag, offset = read_tag(buffer, offset, 2)
     return tag == 1, offset
 
 
 def encode_bytes(data: bytes) -> bytes:
-    """Return ``data`` after its length. UTF-8 strings have the same form."""
+    """Prefix ``data`` with its length as a varint. UTF-8 strings are encoded the same way."""
     return encode_varint(len(data)) + data
 
 

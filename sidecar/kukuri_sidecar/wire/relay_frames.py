@@ -17,8 +17,9 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 from kukuri_sidecar.wire.postcard import encode_bytes, read_str
 
 SUBPROTOCOL_V2: Final = "iroh-relay-v2"
-SUBPROTOCOL_V3: Final = "iroh-relay-v3"  # the same frames, but the signature also covers the relay's URL
-MAX_BODY_BYTES: Final = 65_536  # iroh-relay src/protos/relay.rs MAX_PACKET_SIZE
+# Version 3 has the same frames as version 2, but the client's signature also covers the relay's URL.
+SUBPROTOCOL_V3: Final = "iroh-relay-v3"
+MAX_BODY_BYTES: Final = 65_536  # the same as MAX_PACKET_SIZE in iroh-relay src/protos/relay.rs
 MAX_FRAME_BYTES: Final = 1 + MAX_BODY_BYTES
 CHALLENGE_BYTES: Final = 16
 PING_BYTES: Final = 8
@@ -40,7 +41,7 @@ class FrameType(IntEnum):
     GONE = 8
     PING = 9
     PONG = 10
-    HEALTH = 11  # version 1 only
+    HEALTH = 11  # only relays of protocol version 1 send this frame
     RESTARTING = 12
     STATUS = 13
 
@@ -62,7 +63,7 @@ class Challenge:
 
 @dataclass(frozen=True, slots=True)
 class ClientAuth:
-    """The client's id and its signature of the challenge, for ``is_answer_to``."""
+    """The client's id and its signature of the relay's challenge. Verify it with ``is_answer_to``."""
 
     endpoint_id: EndpointId
     signature: bytes
@@ -75,14 +76,14 @@ class Confirmed:
 
 @dataclass(frozen=True, slots=True)
 class Denied:
-    """The relay refused the client. ``reason`` is for people."""
+    """The relay refused the client. ``reason`` is human-readable text."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Datagrams:
-    """Datagrams of one peer: sent to the relay they are for ``peer``, received they are from it."""
+    """Relayed datagrams. ``peer`` is the destination in frames to the relay, the source in frames from it."""
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
@@ -111,7 +112,7 @@ class RelayPong:
 
 @dataclass(frozen=True, slots=True)
 class RelayHealth:
-    """A description of a problem; empty when it is solved."""
+    """The relay's health report. ``problem`` is empty when the relay is healthy again."""
 
     problem: str
 
@@ -149,17 +150,17 @@ def answer(challenge: bytes, secret: SecretKey, url: str | None = None) -> bytes
 
 
 def is_answer_to(auth: ClientAuth, challenge: bytes, url: str | None = None) -> bool:
-    """Say whether the client's signature of ``challenge`` is valid; ``url`` as for ``answer``."""
+    """Return whether ``auth`` validly signs ``challenge`` and, in protocol version 3, the relay's ``url``."""
     return verify(auth.endpoint_id, _signed(challenge, url), auth.signature)
 
 
 def encode_challenge(challenge: bytes) -> bytes:
-    """Return the first frame that a relay sends."""
+    """Encode the authentication challenge, the first frame that a relay sends."""
     return bytes((FrameType.CHALLENGE,)) + challenge
 
 
 def encode_denied(reason: str) -> bytes:
-    """Return the relay's refusal."""
+    """Encode the frame with which a relay refuses a client."""
     return bytes((FrameType.DENIED,)) + encode_bytes(reason.encode())
 
 
@@ -179,12 +180,12 @@ def encode_gone(peer: EndpointId) -> bytes:
 
 
 def encode_ping(data: bytes) -> bytes:
-    """Return a ping with eight bytes."""
+    """Encode a ping frame; ``data`` must be eight bytes."""
     return bytes((FrameType.PING,)) + data
 
 
 def encode_pong(data: bytes) -> bytes:
-    """Return the answer to a ping."""
+    """Encode a pong frame that echoes the ping's ``data``."""
     return bytes((FrameType.PONG,)) + data
 
 

@@ -28,7 +28,7 @@ def canonical_relay_url(url: str) -> str:
         host, port = (parts.hostname or "").removesuffix("."), parts.port
         if any(one in host for one in ":[]"):
             host = f"[{IPv6Address(host)}]"
-            urlsplit(f"//{host}")  # the scope of an address may hide a bracket
+            urlsplit(f"//{host}")  # raises ValueError if the IPv6 scope id contains a stray bracket
     except ValueError as exc:
         raise DecodeError("address", 0, str(exc)) from None
     if parts.scheme not in _DEFAULT_PORTS or not host or host.endswith("."):
@@ -37,9 +37,9 @@ def canonical_relay_url(url: str) -> str:
     return f"{parts.scheme}://{authority}{_canonical_path(parts.path)}"
 
 
-@lru_cache(64)  # the few relays of all connected peers are compared again and again
+@lru_cache(64)  # cached because the same few relay URLs are compared very often
 def relay_key(url: str) -> str:
-    """Return a text that is equal for all spellings of a relay's URL; an invalid URL equals only itself."""
+    """Return a key for comparing relay URLs: the canonical form, or ``url`` itself if it is invalid."""
     try:
         return canonical_relay_url(url)
     except DecodeError:
@@ -47,7 +47,7 @@ def relay_key(url: str) -> str:
 
 
 def distinct_relays(urls: Iterable[str]) -> tuple[str, ...]:
-    """Return the first spelling of each relay."""
+    """Deduplicate relay URLs by their canonical form, keeping the first of each as it was written."""
     first: dict[str, str] = {}
     for url in urls:
         first.setdefault(relay_key(url), url)
@@ -55,7 +55,7 @@ def distinct_relays(urls: Iterable[str]) -> tuple[str, ...]:
 
 
 def is_among(url: str, relays: Iterable[str]) -> bool:
-    """Return whether ``url`` names one of ``relays``, in any spelling."""
+    """Return whether ``url`` is in ``relays``, comparing canonical forms."""
     return relay_key(url) in map(relay_key, relays)
 
 

@@ -13,7 +13,9 @@ import hashlib
 
 from kukuri_sidecar.wire.ids import Target, TopicId
 
-EPOCH_S = 6 * 3600  # longer than the 30 minutes for which nodes store peers, short enough against tracking
+# A topic's infohash changes at this interval. That is well above the 30 minutes for which DHT nodes store
+# peers, yet short enough to hinder tracking.
+EPOCH_S = 6 * 3600
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 

@@ -26,7 +26,7 @@ TICKET_PREFIX = "endpoint"
 MAX_TICKET_CHARS = 4_096  # room for 300 addresses; two relays and 20 addresses take 800 characters
 
 _VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
-_RELAY, _IP, _CUSTOM = range(3)  # iroh-base TransportAddr, in its sort order
+_RELAY, _IP, _CUSTOM = range(3)  # the enum tags of iroh-base's TransportAddr, which also set its sort order
 _HEX_CHARS = 2 * ID_BYTES
 
 
@@ -100,7 +100,8 @@ def _decode_addr(raw: bytes) -> EndpointAddr:
     count, offset = read_varint(raw, offset)
     direct: dict[SocketAddr, None] = {}
     relay_urls: dict[str, None] = {}
-    for _ in range(count):  # each entry takes bytes, so a wrong count soon ends in an error
+    # ``count`` needs no limit: each entry consumes input, so a forged count fails at the end of the data.
+    for _ in range(count):
         kind, offset = read_tag(raw, offset, 3)
         if kind == _IP:
             addr, offset = read_socket_addr(raw, offset)

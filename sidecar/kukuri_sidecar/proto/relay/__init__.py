@@ -1,4 +1,5 @@
 """Client and server of iroh's relay protocol: authentication, forwarding of datagrams, keep-alive.
 
-It works on whole messages; the WebSocket below them is the driver's. Source: iroh-relay 1.6.0 src/protos.
+This package handles whole messages and does no I/O; the caller owns the WebSocket. Source: iroh-relay 1.6.0
+src/protos.
 """

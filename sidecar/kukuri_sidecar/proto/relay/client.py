@@ -1,6 +1,4 @@
-"""Client side of one relay connection, from the open WebSocket to its end.
-
-    authenticating --> served --> (the driver ends it)
+"""Sans-IO client side of one relay connection: authenticates, then receives datagrams and sends pings.
 
 Call ``receive`` with each message and ``on_deadline`` when ``now >= deadline()``. On ``RelayEnded``, close
 the WebSocket and reconnect after ``pause_s``.
@@ -17,15 +15,15 @@ from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
-HANDSHAKE_S = 10.0  # iroh-relay: connect timeout of a client
-PING_S = 15.0  # iroh-relay: ping interval of both sides
-PONG_S = 5.0  # iroh-relay: timeout of a ping
-RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # iroh-relay: backoff between two connections
-MAX_RESTART_S = 60.0  # our limit on the pause that a restarting relay can ask for
+HANDSHAKE_S = 10.0  # timeout for authentication, the same as iroh-relay's connect timeout
+PING_S = 15.0  # interval between keep-alive pings, as in iroh-relay
+PONG_S = 5.0  # how long to wait for a pong, as in iroh-relay
+RETRY_MIN_S, RETRY_MAX_S = 0.01, 16.0  # range of the reconnect backoff, as in iroh-relay
+MAX_RESTART_S = 60.0  # cap on the reconnect delay that a restarting relay can request
 
 
 class RelayEnded(Exception):
-    """The relay refused us or stopped answering. The driver must catch this."""
+    """The relay refused us or stopped answering. The caller must catch this and close the WebSocket."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +48,7 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class Troubled:
-    """The relay reports a problem, as text for a log; None when it is solved."""
+    """The relay reported its health. ``problem`` is text for the log, or None if it is healthy again."""
 
     problem: str | None
 
@@ -65,11 +63,12 @@ class RelayClient:
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
         self.undecodable = 0
-        self.signed_url: str | None = None  # set by the driver if the relay has chosen version 3
+        # The relay URL to sign during authentication. The caller sets it only for protocol version 3.
+        self.signed_url: str | None = None
         self._secret = secret
         self._rng = rng
         self._due = now + HANDSHAKE_S
-        self._ping: bytes | None = None  # the ping in flight
+        self._ping: bytes | None = None  # payload of the ping that still awaits its pong
         self._pinged_at = now
         self._restart_s: float | None = None
 
@@ -102,7 +101,7 @@ class RelayClient:
                 return [Troubled(frame.problem or None)]
             case wire.Status():
                 return [Troubled(None if frame is wire.Status.HEALTHY else frame.name.lower())]
-        return []  # a peer has left the relay: QUIC notices that itself
+        return []  # other frames need no action; QUIC itself detects that a peer has left the relay
 
     def on_deadline(self, now: float) -> list[Effect]:
         """Send the next ping. Raises RelayEnded if the relay did not answer in time."""

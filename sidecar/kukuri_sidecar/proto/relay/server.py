@@ -15,7 +15,8 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-MAX_PARTNERS = 1_024  # at most this many recent peers of a client are told when it leaves
+# How many recipients are remembered per client, so that they can be notified when that client disconnects.
+MAX_PARTNERS = 1_024
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
@@ -31,7 +32,7 @@ class SendToClient:
 
 @dataclass(frozen=True, slots=True)
 class Close:
-    """Close a connection after everything was sent."""
+    """Tells the caller to close a connection once its queued messages are sent."""
 
     connection: Hashable
 
@@ -48,7 +49,7 @@ class _Client:
 
 
 class RelayTable:
-    """The sans-IO state of all connections."""
+    """Sans-IO state machine of a relay server, covering all its client connections."""
 
     def __init__(self, rng: Rng, max_clients: int) -> None:
         self.forwarded = 0
@@ -56,7 +57,8 @@ class RelayTable:
         self._rng = rng
         self._max_clients = max_clients
         self._clients: dict[Hashable, _Client] = {}
-        self._by_id: dict[EndpointId, list[Hashable]] = {}  # newest connection last
+        # The authenticated connections of each endpoint id, oldest first.
+        self._by_id: dict[EndpointId, list[Hashable]] = {}
 
     def __len__(self) -> int:
         return len(self._clients)
@@ -69,7 +71,8 @@ class RelayTable:
     def opened(self, connection: Hashable, urls: Sequence[str] = ()) -> list[Effect]:
         """Send a challenge to a new connection, or refuse it if the relay is full.
 
-        A client of version 3 must sign one of the canonical ``urls``; they are empty for version 2.
+        ``urls`` are this relay's canonical URLs, one of which a protocol version 3 client must sign. Pass no
+        URLs for a version 2 client.
         """
         if len(self._clients) >= self._max_clients:
             return [SendToClient(connection, wire.encode_denied("the relay is full")), Close(connection)]
@@ -99,7 +102,8 @@ class RelayTable:
     def closed(self, connection: Hashable) -> list[Effect]:
         """Remove a connection.
 
-        An older connection of the same id takes over. If there is none, the peers of this client are told.
+        If the client has another connection, that connection takes over. Otherwise the peers to which the
+        client sent datagrams are notified that it has left.
         """
         client = self._clients.pop(connection, None)
         if client is None or client.endpoint_id is None:
