@@ -20,13 +20,18 @@ if TYPE_CHECKING:
     from kukuri_sidecar.rpc.lifetime import EndWatch
 
     Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
-    """Starts the servers; returns the content of the JSON line. Raises InvalidConfig or OSError."""
+    """A function that starts the servers and returns the addresses to print as JSON.
+
+    It raises InvalidConfig or OSError if a server cannot start.
+    """
 
 EXIT_USAGE = 2
 DESCRIPTION = "Prints one line of JSON with its addresses and serves until stdin closes or a SIGTERM."
-DEFAULT_ORIGIN = "iroh.test."  # RFC 6761: never a real domain
-DEFAULT_RELAYED_BYTES_PER_S = 1_048_576  # a hundred times what a busy topic needs
-DEFAULT_PUTS_PER_S = 10  # per IP address: enough for 3,000 endpoints that write every five minutes
+DEFAULT_ORIGIN = "iroh.test."  # RFC 6761 reserves ".test", so this is never a real domain.
+# The default rate limit per relay client is a hundred times what a busy topic needs.
+DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
+# This write limit per IP address is enough for 3,000 endpoints that each publish every five minutes.
+DEFAULT_PUTS_PER_S = 10
 
 
 def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -125,7 +130,8 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
 
     from kukuri_sidecar.errors import InvalidConfig
 
-    end.on_end(partial(os._exit, 0))  # there is nothing to save and no peer to notify
+    # Exit at once on SIGTERM or closed stdin: a server has nothing to save and no peer to notify.
+    end.on_end(partial(os._exit, 0))
     start = {"dht": _dht, "relay": _relay}.get(arguments.mode, _records)
     async with anyio.create_task_group() as tasks:
         try:

@@ -26,7 +26,10 @@ from kukuri_sidecar.wire.relay_url import distinct_relays
 
 
 class Transport(Service):
-    """Runs ``endpoint`` and ``relays``. Inbound connections are refused until ``accept`` is set."""
+    """Runs the QUIC endpoint and the relay connections.
+
+    Inbound connections are refused until the ``accept`` callback is set.
+    """
 
     def __init__(self, context: NodeContext) -> None:
         self._config = config = context.config
@@ -74,7 +77,7 @@ class Transport(Service):
         await self.endpoint.close_all(0, "", max(0.0, deadline - anyio.current_time()))
 
     def configure(self, config: Config) -> None:
-        """Apply the limits, and close relay connections that were made with other settings."""
+        """Apply new settings; disconnect from relays if they are disabled or the token or proxy changed."""
         before, self._config = self._config, config
         use_fallback(fallback_resolvers(config))
         self.endpoint.configure(quic_limits(config))
@@ -86,16 +89,16 @@ class Transport(Service):
             self.relays.leave_all()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Connect to the relays again from another network."""
+        """Reconnect to the relays if this machine has moved to another network."""
         if NetworkChange.MOVED in change:
             self.relays.network_changed()
 
     def fill(self) -> Fill:
-        """Return the bounds of connections and relays."""
+        """Return the usage of the connection and relay limits, as name -> (used, limit)."""
         return self.endpoint.fill() | self.relays.fill()
 
     def observable(self) -> Sequence[str]:
-        """Name the relays in use, and those among which the home relay is chosen."""
+        """Return a line of the privacy report for each relay in use and each home relay candidate."""
         urls = distinct_relays([*home_relays(self._config), *self.relays.urls])
         return [f"{url} sees our IP address and whom we reach through it" for url in urls]
 

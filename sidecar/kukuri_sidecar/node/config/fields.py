@@ -8,7 +8,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 MAX_BOOTSTRAP_PEERS = 64
-OFF = "off"  # switches an address family off; in a patch, null removes the application's value instead
+# This bind address disables IPv4 or IPv6. A patch cannot use null for that, as null unsets the field.
+OFF = "off"
 
 
 Mode = Literal["raw", "auto", "signed"]
@@ -208,7 +209,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     ] = 64
 
 
-LEAST_CAP_BYTES_PER_S = 8_192  # below it even handshakes and heartbeats are late
+# A bandwidth limit lower than this would delay even handshakes and keep-alives.
+LEAST_CAP_BYTES_PER_S = 8_192
 
 
 class BandwidthConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -400,7 +402,7 @@ class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     ] = 30
 
 
-PUBLIC_RELAYS = (  # iroh 1.4.1 src/defaults.rs
+PUBLIC_RELAYS = (  # These are iroh's default relays (iroh 1.4.1 src/defaults.rs).
     "https://use1-1.relay.n0.iroh.link./",
     "https://usw1-1.relay.n0.iroh.link./",
     "https://euc1-1.relay.n0.iroh.link./",

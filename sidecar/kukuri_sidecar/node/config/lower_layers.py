@@ -1,4 +1,4 @@
-"""Translates the configuration into the settings of lower layers."""
+"""Translates the node's configuration into settings for QUIC, gossip, the DHT and the sockets."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 
-DHT_SHARE = 0.1  # share of the upload cap for answers to DHT queries of others
-MAX_STREAM_BACKLOG_BYTES = 3 << 20  # what a gossip link queues, and two of the largest messages
-MIN_STREAMS = 128  # streams a peer may always open towards us
+DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
+# A stream's send buffer has room for one gossip peer's full queue plus two messages of the maximum size.
+MAX_STREAM_BACKLOG_BYTES = 3 << 20
+# A peer may open at least this many unidirectional streams, however low the topic limit is.
+MIN_STREAMS = 128
 
 
 def quic_limits(config: Config) -> QuicLimits:
@@ -32,7 +34,8 @@ def quic_limits(config: Config) -> QuicLimits:
         dead_after_s=connect.dead_after_ms / 1000,
         keep_alive_s=connect.keepalive_interval_ms / 1000,
         max_stream_backlog_bytes=MAX_STREAM_BACKLOG_BYTES,
-        streams_uni=max(MIN_STREAMS, 2 * limits.topics),  # a topic may close its stream and open another one
+        # Allow two streams per topic, because a peer may close a topic's stream and open a replacement.
+        streams_uni=max(MIN_STREAMS, 2 * limits.topics),
     )
 
 

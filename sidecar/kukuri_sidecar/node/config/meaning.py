@@ -1,4 +1,4 @@
-"""Checks that types cannot express: addresses, names, and fields that depend on each other."""
+"""Validation of the configuration beyond types: addresses, names, and fields that depend on each other."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from kukuri_sidecar.node.config.fields import LEAST_CAP_BYTES_PER_S, OFF, Config
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_relay_url
 from kukuri_sidecar.wire.ticket import parse_peer
 
-MAX_ORIGIN_CHARS = 180  # a DNS name has up to 253; the rest is for "_iroh" and a key
-_TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)  # it is sent in an HTTP header
+# A DNS name has at most 253 characters, and "_iroh.<key>." must fit in front of the origin domain.
+MAX_ORIGIN_CHARS = 180
+# The relay token is sent in an HTTP header, so it must be printable ASCII.
+_TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)
 
 
 def validate_config(config: Config) -> None:
@@ -77,7 +79,10 @@ def validate_config(config: Config) -> None:
 
 
 def is_origin(text: str) -> bool:
-    """Return whether endpoint names fit below the domain ``text``, with or without a final dot."""
+    """Return whether ``text`` is a valid domain, short enough to prefix with ``_iroh.<key>.``.
+
+    A trailing dot is allowed.
+    """
     text = text.removesuffix(".")
     try:
         HostPort.parse(f"{text}:53")

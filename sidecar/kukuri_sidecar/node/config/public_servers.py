@@ -11,7 +11,7 @@ from kukuri_sidecar.node.config.meaning import bind_address
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
 
-PUBLIC_RESOLVERS = (  # Cloudflare and Google, two of the providers that iroh falls back to
+PUBLIC_RESOLVERS = (  # These resolvers belong to Cloudflare and Google, which iroh also uses as fallbacks.
     SocketAddr("1.1.1.1", 53),
     SocketAddr("8.8.8.8", 53),
     SocketAddr("2606:4700:4700::1111", 53),
@@ -20,7 +20,7 @@ TEST_GUARD = "KUKURI_TEST_GUARD"
 
 
 def home_relays(config: Config) -> tuple[str, ...]:
-    """Return the candidates for our home relay, as the configuration spells them."""
+    """Return the configured URLs from which our home relay (where peers reach us) is chosen."""
     is_default = tuple(config.relay.urls) == PUBLIC_RELAYS
     if config.relay.mode == "disabled" or (is_default and _is_on_loopback(config)):
         return ()
@@ -28,13 +28,13 @@ def home_relays(config: Config) -> tuple[str, ...]:
 
 
 def relay_token(config: Config, url: str) -> str | None:
-    """Return the token to send to a relay; only the application's own relays get it."""
+    """Return the access token for ``url`` if it is a configured, non-public relay; otherwise None."""
     is_own = is_among(url, config.relay.urls) and not is_among(url, PUBLIC_RELAYS)
     return config.relay.token if is_own else None
 
 
 def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
-    """Return the resolvers to ask when all of the system's have failed."""
+    """Return the public DNS resolvers to use when all system resolvers fail; empty if that is not allowed."""
     dns = config.dns
     is_wanted = dns.public_fallback and config.enable_dns and dns.origins and not dns.servers
     return (
@@ -43,7 +43,10 @@ def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
 
 
 def check_test_guard(config: Config) -> None:
-    """Raise InvalidConfig if a test has set ``TEST_GUARD`` and the node would use one of these servers."""
+    """Keep tests off the internet: raise InvalidConfig if ``config`` uses public relays or DNS resolvers.
+
+    Does nothing unless the environment variable named by ``TEST_GUARD`` is set.
+    """
     if not os.environ.get(TEST_GUARD):
         return
     for field, is_public, remedy in (

@@ -28,20 +28,24 @@ CONFIG_FILE = "config.json"
 
 @dataclass(frozen=True, slots=True)
 class ConfigChange:
-    """A validated patch. ``changed`` lists the dotted fields whose effective value changes."""
+    """A validated configuration patch; ``changed`` names the fields whose effective value it changes."""
 
     effective: Effective
     changed: tuple[str, ...]
     host: Layer
     user: Layer
-    patch: Mapping[str, object]  # dotted field -> value; None: remove the application's value
+    # Maps a field name such as "net.bind_v4" to its new value; None unsets the field.
+    patch: Mapping[str, object]
 
 
 class Settings:
-    """All configuration layers. Reading and writing the profile blocks on the disk: use a thread."""
+    """Holds all configuration layers. The constructor and ``save`` block on disk I/O: use a thread."""
 
     def __init__(self, *, bundle: bytes | None, host: Layer, profile: Profile | None) -> None:
-        """Also reads the profile's file and the environment. Raises InvalidConfig and StorageError."""
+        """Merge the given layers with the profile's configuration file and the environment variables.
+
+        Raises InvalidConfig or StorageError.
+        """
         self._profile = profile
         self.warnings: list[str] = []
         user = self._from_file(profile.read(CONFIG_FILE) if profile else None, CONFIG_FILE)
@@ -61,9 +65,10 @@ class Settings:
         return self.effective.config
 
     def propose(self, patch: Layer, *, persist: bool) -> ConfigChange:
-        """Return what ``patch`` would change, without applying it. Raises InvalidConfig and EnvLocked.
+        """Return what ``patch`` would change, without applying it. Raises InvalidConfig or EnvLocked.
 
-        ``persist`` also puts the values into the user layer, from which a later null removes them.
+        With ``persist``, the patch also applies to the user layer, which mirrors the profile's configuration
+        file.
         """
         changes = changes_of(patch)
         host = with_changes(self._layers["host"], changes)

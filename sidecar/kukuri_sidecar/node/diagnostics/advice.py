@@ -1,4 +1,4 @@
-"""Advice texts by ``advice_id``. The meaning of an id never changes; the text is for people."""
+"""Advice for users, keyed by ``advice_id``. Programs can rely on the ids, whose meaning never changes."""
 
 from __future__ import annotations
 

@@ -26,9 +26,10 @@ async def diagnose(
     wanted: Sequence[str] | None,
     timeout_s: float,
 ) -> list[DiagnosticsResultEvent]:
-    """Run checks and return their results, the likeliest cause first. ``told`` gets each one immediately.
+    """Run the checks in ``wanted`` (all if None); return their results, the likeliest root cause first.
 
-    ``wanted`` None: every check. After the timeout, the remaining checks are judged by what is known.
+    ``told`` is called with each result as soon as it is ready. After the timeout, the remaining checks are
+    evaluated with the probe results collected so far.
     """
     waiting = [check for check in CHECKS if wanted is None or check.id in wanted]
     needed = {name for check in waiting for name in check.needs}
@@ -55,7 +56,7 @@ async def diagnose(
     async def probe(name: str) -> None:
         try:
             await PROBES[name](node, found)
-        except Exception:  # a failed probe only leaves its fact unknown
+        except Exception:  # A crashed probe must not abort the run; the checks do without its result.
             _log.exception("the probe %s failed", name)
         done.add(name)
         judge_ready()

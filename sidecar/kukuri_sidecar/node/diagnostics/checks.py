@@ -1,7 +1,8 @@
-"""Diagnostic checks: pure functions that judge what the probes found, causes before their consequences.
+"""Diagnostic checks: pure functions that turn probe results into verdicts.
 
-A check is skipped if an earlier one explains its failure: without UDP no peer can answer. Evidence contains
-no address, id or path, except in ``topic.same_id``, which exists to compare ids.
+A check is skipped if another check already explains its failure; for example, no peer can answer when UDP is
+blocked. A verdict's evidence text contains no address, id or path, except in ``topic.same_id``, whose purpose
+is to let users compare topic ids.
 """
 
 from __future__ import annotations
@@ -26,9 +27,12 @@ from kukuri_sidecar.node.states import TopicState
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-MAX_SKEW_S = 60.0  # signed messages are valid for 90 s; servers' dates have whole seconds
-MIN_SILENT_HOSTS = 2  # one host may be down, but hardly several in different networks at once
-MIN_FREE_BYTES = 10 << 20  # a full profile takes 8 MB
+# The tolerated clock skew is below the 90 s for which signed messages are valid, and well above the 1 s
+# resolution of HTTP dates.
+MAX_SKEW_S = 60.0
+# Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
+MIN_SILENT_HOSTS = 2
+MIN_FREE_BYTES = 10 << 20  # Warn if less disk space is free; the profile folder can grow to 8 MB.
 MAX_TOPICS_SHOWN = 8
 HEARD = (Reach.ANSWERED, Reach.ODD, Reach.REFUSED)
 
@@ -46,7 +50,7 @@ class CheckVerdict:
 
 
 def captive_portal(found: Found) -> CheckVerdict:
-    """Check whether something else answers in place of the servers that we ask."""
+    """Check whether a captive portal or a proxy intercepts our HTTP requests."""
     if not found.relays:
         return _skipped("no HTTP server is configured to ask")
     if any(relay.is_portal for relay in found.relays):
@@ -136,7 +140,7 @@ def profile(found: Found) -> CheckVerdict:
 
 
 def limits(found: Found) -> CheckVerdict:
-    """Check whether a limit blocks something that is needed."""
+    """Check whether the peer limit prevents needed connections, or the topic limit is reached."""
     now = found.now
     refused = [peer for peer in found.peers or () if peer.error == LimitReached.kind]
     used, most = now.limits["max_peers"]
@@ -190,8 +194,10 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     for cause, reason in ((udp_egress, "no UDP"), (relay_each, "no relay")):
         if _is_failing(cause(found)):
             return _skipped(reason)
-    known = {LimitReached.kind}  # reported by `limits`
-    if found.now.is_local_network_forbidden:  # reported by `local.multicast`
+    # Ignore dial errors that another check reports; the `limits` check reports LimitReached.
+    known = {LimitReached.kind}
+    # The `local.multicast` check reports the missing permission, so ignore the dial errors it causes.
+    if found.now.is_local_network_forbidden:
         known.add(Offline.kind)
     failures = [peer.error for peer in found.peers if peer.error and not peer.has_other_alpn]
     failures = [kind for kind in failures if kind not in known]
@@ -204,7 +210,8 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     return CheckVerdict("warn" if reached else "fail", f"{evidence}; {kinds}", advice)
 
 
-_PEER_ADVICE = {  # the most specific cause first
+# Maps a dial's error kind to an advice id. The first match wins, so the most specific cause comes first.
+_PEER_ADVICE = {
     IdentityMismatch.kind: "peer_wrong_identity",
     Refused.kind: "peer_refused",
     DialTimeout.kind: "peer_offline",
@@ -213,7 +220,7 @@ _PEER_ADVICE = {  # the most specific cause first
 
 
 def topic_same_id(found: Found) -> CheckVerdict:
-    """Show the ids of our topics, which must be equal on both sides."""
+    """List the ids of our topics, so that users can check that their peers joined the same ids."""
     topics = found.now.topics
     if not topics:
         return _skipped("no topic is joined")
@@ -306,7 +313,7 @@ def pkarr_relays(found: Found) -> CheckVerdict:
 
 
 def relay_each(found: Found) -> CheckVerdict:
-    """Check that each of our relays serves us. Without direct paths, all connections depend on them."""
+    """Check that each configured iroh relay accepts us; peers without a direct path need a relay."""
     if not found.carriers:
         return _skipped("none is configured")
     served = sum(one.reach is Reach.ANSWERED for one in found.carriers)
@@ -338,7 +345,7 @@ def local_multicast(found: Found) -> CheckVerdict:
 
 
 def nat_type(found: Found) -> CheckVerdict:
-    """Check whether others all see us at the same port."""
+    """Check for a symmetric NAT, which shows a different external port to each remote host."""
     now = found.now
     if now.has_public_address:
         return CheckVerdict("ok", "none: this machine has a public address")
@@ -365,7 +372,7 @@ def ipv6(found: Found) -> CheckVerdict:
 
 
 def udp_inbound(found: Found) -> CheckVerdict:
-    """Check whether any peer has reached us without being asked."""
+    """Check whether unsolicited UDP reaches us, as inbound connections or DHT queries."""
     now = found.now
     if now.inbound:
         return CheckVerdict("ok", f"{_count(now.inbound, 'peer')} dialled us")
@@ -389,7 +396,8 @@ def _check(id_: CheckId, judge: Callable[[Found], CheckVerdict], *needs: str) ->
 
 _UDP = ("dht_hosts", "peers", "resolver", "relays")  # the probes that `udp_egress` uses
 
-CHECKS: tuple[Check, ...] = (  # causes before their consequences: results are reported in this order
+# Results of equal status are reported in this order, so root causes are listed before their symptoms.
+CHECKS: tuple[Check, ...] = (
     _check("captive_portal", captive_portal, "relays"),
     _check("udp.egress", udp_egress, *_UDP),
     _check("clock.skew", clock_skew, "relays"),
@@ -419,7 +427,7 @@ _ORDER = {check.id: index for index, check in enumerate(CHECKS)}
 
 
 def by_cause(results: Sequence[tuple[CheckId, CheckVerdict]]) -> list[tuple[CheckId, CheckVerdict]]:
-    """Order results by status (fail, warn, ok, skipped), then causes before their consequences."""
+    """Sort results by status (fail, warn, ok, skipped), then in ``CHECKS`` order (root causes first)."""
     return sorted(results, key=lambda result: (_WEIGHT[result[1].status], _ORDER[result[0]]))
 
 

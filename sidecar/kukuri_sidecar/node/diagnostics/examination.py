@@ -21,7 +21,7 @@ async def examine(
     request_id: str | int | None,
     with_report: bool,
 ) -> tuple[list[DiagnosticsResultEvent], str | None]:
-    """Run the checks as ``diagnose`` does, emit each result as an event, and write a report if requested."""
+    """Run the checks and emit each result as an event; return the results and an optional text report."""
     context = services.context
     around = ProbeContext(context.secret.endpoint_id, services, context.rng, context.wall_ms)
     results = await diagnose(

@@ -19,9 +19,9 @@ class Reach(StrEnum):
     ODD = "answered nonsense"
     REFUSED = "refused"  # the host is up, but nothing listens on the port
     SILENT = "silent"
-    FORBIDDEN = "forbidden"  # by our own operating system
+    FORBIDDEN = "forbidden"  # Our own operating system refused to send the packet.
     NO_ROUTE = "no route"
-    NO_NAME = "unknown name"  # DNS does not resolve it
+    NO_NAME = "unknown name"  # The host name could not be resolved.
 
 
 def best(reaches: list[Reach]) -> Reach:
@@ -31,16 +31,16 @@ def best(reaches: list[Reach]) -> Reach:
 
 @dataclass(frozen=True, slots=True)
 class DhtHosts:
-    """Outcomes for the DHT's bootstrap hosts; a host counts in each family in which it has an address."""
+    """Ping outcomes of the DHT bootstrap hosts; a dual-stack host appears in both ``v4`` and ``v6``."""
 
     v4: tuple[Reach, ...]
     v6: tuple[Reach, ...]
-    each: tuple[Reach, ...]  # by host, the best of both families
+    each: tuple[Reach, ...]  # Has one entry per host: the better of its IPv4 and IPv6 outcomes.
 
 
 @dataclass(frozen=True, slots=True)
 class Resolver:
-    """Outcome for the DNS servers; ``reason`` says why there was no answer."""
+    """Result of probing the DNS servers; if none answered, ``reason`` says why."""
 
     reach: Reach
     has_record: bool = False
@@ -49,25 +49,29 @@ class Resolver:
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """One pkarr relay. ``ahead_s``: how far our clock is ahead of the relay's; None if it sent no date."""
+    """Result of probing one pkarr relay.
+
+    ``ahead_s`` is how far our clock is ahead of the relay's, or None if the relay sent no Date header.
+    """
 
     reach: Reach
     ahead_s: float | None = None
-    is_portal: bool = False  # something else answered in its place, such as a captive portal
-    certificate: str | None = None  # why the certificate was rejected
+    is_portal: bool = False  # True if something like a captive portal answered instead of the relay.
+    # Why the TLS certificate was rejected ("date" or "untrusted"); None if it was not rejected.
+    certificate: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Carrier:
-    """One of our iroh relays; ``ANSWERED`` means that it serves us."""
+    """Result of probing one iroh relay; ``reach`` is ``ANSWERED`` if it accepted us as a client."""
 
     reach: Reach
-    is_refusal: bool = False  # it answers, but does not admit us
+    is_refusal: bool = False  # True if the relay is reachable but denies us access.
 
 
 @dataclass(frozen=True, slots=True)
 class BootstrapPeer:
-    """A peer named by the application or the configuration. ``error`` is a kind; None if connected."""
+    """Result of dialling a bootstrap peer; ``error`` is the error kind, or None if the dial succeeded."""
 
     error: str | None
     has_other_alpn: bool = False
@@ -75,7 +79,7 @@ class BootstrapPeer:
 
 @dataclass(frozen=True, slots=True)
 class OwnRecord:
-    """Our record in the DHT. ``error`` is the kind of a failed lookup."""
+    """Result of looking up our own address record in the DHT; ``error`` is the error kind if that failed."""
 
     is_published: bool
     is_found: bool = False
@@ -84,7 +88,7 @@ class OwnRecord:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """The profile folder. ``error`` is the system's message, without a path."""
+    """Result of a test write to the profile folder; ``error`` is the OS error message, without the path."""
 
     error: str | None
     free_bytes: int
@@ -101,20 +105,23 @@ class Snapshot:
     inbound: int
     dht_requests_served: int
     dht_good_nodes: int
-    public: Mapping[bool, int | None]  # is_v6 -> the port that DHT nodes see us at; None: it varies
-    has_public_address: bool  # on one of our own interfaces
+    # Our external port as DHT nodes report it, for IPv6 (key True) and IPv4 (key False). The value is None if
+    # they report different ports.
+    public: Mapping[bool, int | None]
+    has_public_address: bool  # True if one of this machine's interfaces has a public IP address.
     interfaces: int
     bound: tuple[SocketAddr, ...]
     limits: Mapping[str, tuple[int, int]]
-    silence_s: float | None = None  # since the last message
+    # Seconds since the last topic message was received; None if there has been none.
+    silence_s: float | None = None
     is_multicast_port_taken: bool = False
-    is_local_network_forbidden: bool = False  # macOS denies this app access to it
+    is_local_network_forbidden: bool = False  # True if macOS denies this app access to the local network.
     is_port_mapped: bool = False  # the router forwards a port to us
 
 
 @dataclass(slots=True)
 class Found:
-    """All findings so far; those of probes that did not run or have not finished are None."""
+    """The probe results collected so far; a field is None until its probe has produced a result."""
 
     now: Snapshot
     dht_hosts: DhtHosts | None = None
@@ -124,4 +131,5 @@ class Found:
     peers: tuple[BootstrapPeer, ...] | None = None
     own_record: OwnRecord | None = None
     disk: Disk | None = None
-    alive: Reach | None = None  # whether peers with a direct connection answer at present
+    # The outcome of pinging the directly connected peers; None if they were not pinged.
+    alive: Reach | None = None

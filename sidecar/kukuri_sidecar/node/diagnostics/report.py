@@ -1,4 +1,4 @@
-"""The diagnostic report for issues. It contains no key, secret, payload, address, topic or path."""
+"""The diagnostic text to attach to bug reports. It has no key, secret, payload, address, topic or path."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.insight.insight import Insight
 
-PRIVATE = ("topic.same_id",)  # anyone who knows a topic's id can join it
+# The report omits the evidence of these checks: it lists topic ids, and anyone who knows an id can join.
+PRIVATE = ("topic.same_id",)
 
 
 def write_report(results: Sequence[DiagnosticsResultEvent], insight: Insight, settings: Settings) -> str:

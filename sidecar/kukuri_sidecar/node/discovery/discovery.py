@@ -1,4 +1,7 @@
-"""Races all sources to find a peer by its id, and runs a publisher for each sink."""
+"""Looks up a peer's addresses in all sources at once, and publishes our own address record.
+
+A source (DHT, DNS, pkarr, ...) that can also store our record is called a sink.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +41,10 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 RequestId = str | int | None
 
-WITHDRAW_TIMEOUT_S = 0.8  # a sink that is switched off must be silent within one second
-RESTART_MIN_S = 1.0  # backoff of a source whose sockets fail, because the network is gone or a port taken
+# Withdrawing our record may take this long, because a disabled source must stop sending within one second.
+WITHDRAW_TIMEOUT_S = 0.8
+# A failed source (network down, port in use) is restarted with a backoff between these two delays.
+RESTART_MIN_S = 1.0
 RESTART_MAX_S = 60.0
 
 _log = logging.getLogger(__name__)
@@ -48,8 +53,8 @@ _log = logging.getLogger(__name__)
 class Recipe(Protocol):
     """A ``functools.partial`` that creates a provider.
 
-    Recipes are compared by their arguments: a lambda among them would restart the provider at every change of
-    the configuration.
+    A provider is restarted when its recipe's arguments change. Do not pass a lambda as an argument: new
+    lambdas never compare equal, so every configuration change would cause a restart.
     """
 
     @property
@@ -69,7 +74,7 @@ class Source:
     publishing: Publishing | None = None
 
     def is_made_like(self, other: Source) -> bool:
-        """Return whether the other source's running provider can serve this one."""
+        """Return whether both sources have the same factory and arguments, so a provider can be reused."""
         ours, theirs = self.make, other.make
         return (ours.func, ours.args, ours.keywords) == (theirs.func, theirs.args, theirs.keywords)
 
@@ -80,7 +85,8 @@ class _Running:
     provider: DiscoveryProvider
     publisher: RecordPublisher | None
     unwanted: anyio.Event = field(default_factory=anyio.Event)
-    has_successor: bool = False  # another provider publishes our newer record in the same place
+    # True if a new provider of the same name replaces this one, so our record must not be withdrawn.
+    has_successor: bool = False
 
 
 @dataclass(slots=True)
@@ -94,7 +100,10 @@ class Resolved:
 
 
 class Discovery:
-    """Set of running sources: ``use`` selects them, ``run`` keeps them alive. Other calls may come before."""
+    """The running discovery sources: ``use`` selects them, and ``run`` keeps them alive.
+
+    The other methods may be called before ``run`` has started.
+    """
 
     def __init__(self, own_data: OwnData, *, emit: Emit, rng: Rng, instants: Instants) -> None:
         self._own_data = own_data
@@ -103,8 +112,10 @@ class Discovery:
         self._instants = instants
         self._running: list[_Running] = []
         self._tasks: TaskGroup | None = None
-        self.tallies = {source: Tally() for source in ("dns", "pkarr", "local")}  # outlive the providers
-        self.latencies: dict[str, Latencies] = {}  # source -> time until its first result
+        # The query statistics are kept here, so that they survive the replacement of a provider.
+        self.tallies = {source: Tally() for source in ("dns", "pkarr", "local")}
+        # For each source name, how long its lookups took to yield their first result.
+        self.latencies: dict[str, Latencies] = {}
         self.last_latency_ms: int | None = None
 
     def use(self, sources: Sequence[Source]) -> None:
@@ -149,12 +160,12 @@ class Discovery:
         return next((one.provider for one in self._running if one.provider.name == name), None)
 
     def disclosed(self) -> tuple[list[SinkDisclosure], list[str]]:
-        """Return what each sink discloses about us, and who observes our lookups (as text)."""
+        """Return, for the privacy report, what we publish where, and sentences on who can see our lookups."""
         seen = [disclosure_of(one.provider).observable for one in self._running]
         return [one.disclosed() for one in self._publishers], [text for text in seen if text]
 
     def addresses_changed(self) -> None:
-        """Schedule a publication at each sink whose record has changed."""
+        """Schedule republishing our address record wherever the published version is now outdated."""
         for publisher in self._publishers:
             publisher.changed()
 
@@ -184,9 +195,9 @@ class Discovery:
         until_first: bool,
         request_id: RequestId,
     ) -> Resolved:
-        """Ask the ``sources`` (None: all) and merge their results. Raises NoAddresses when there are none.
+        """Query the ``sources`` (all if None) and merge the results. Raises NoAddresses if nothing is found.
 
-        Sources that are not running are reported in ``source_errors``.
+        Requested sources that are not running are reported in ``source_errors``.
         """
         providers = [one.provider for one in self._running]
         chosen = [one for one in providers if sources is None or one.name in sources]
@@ -209,7 +220,10 @@ class Discovery:
         return resolved
 
     async def publish(self, sinks: Sequence[str] | None) -> list[Publication]:
-        """Publish our record now to the ``sinks`` (None: all); sinks that do not run report ``offline``."""
+        """Publish our address record now to the destinations named in ``sinks`` (all if None).
+
+        A destination that is not running gets the error ``offline``.
+        """
         chosen = [one for one in self._publishers if sinks is None or one.name in sinks]
         results: dict[str, Publication] = {}
 
@@ -236,7 +250,7 @@ class Discovery:
         provider = source.make()
         if source.publishing is None:
             return _Running(source, provider, None)
-        assert isinstance(provider, Sink)  # noqa: S101 - sources.py pairs them
+        assert isinstance(provider, Sink)  # noqa: S101 - sources.py sets `publishing` only for a Sink
         publisher = RecordPublisher(
             provider,
             source.publishing,

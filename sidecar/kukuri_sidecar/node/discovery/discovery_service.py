@@ -32,7 +32,7 @@ class _OwnEndpoint(Protocol):
 
 
 class DiscoveryService(Discovery, Service):
-    """A ``Discovery`` whose sources follow the configuration and the registered providers."""
+    """A ``Discovery`` that updates its sources when the configuration or the registered providers change."""
 
     def __init__(
         self,
@@ -72,19 +72,19 @@ class DiscoveryService(Discovery, Service):
         self._select_sources()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Publish our record again where it is outdated or lost."""
+        """Republish our address record if our addresses changed or the DHT may no longer hold it."""
         if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
             self.addresses_changed()
         if change & (NetworkChange.UDP_RETURNED | NetworkChange.DHT_REPLACED):
             self.forgotten("dht")
 
     def fill(self) -> Fill:
-        """Return the bounds of remembered records."""
+        """Return the usage of the record caches, as name -> (used, limit)."""
         local = self.local_network
         return self._shared.freshness.fill() | (local.fill() if local else {})
 
     def observable(self) -> Sequence[str]:
-        """Say who sees our lookups."""
+        """Return the lines of the privacy report that say who can see our lookups."""
         _, seen = self.disclosed()
         return seen
 

@@ -1,7 +1,7 @@
-"""Endpoint records by DNS in iroh's format: TXT records of ``_iroh.<z-base-32 key>.<origin>``.
+"""Looks up endpoint addresses in DNS, in iroh's format: TXT records of ``_iroh.<z-base-32 key>.<origin>``.
 
-DNS answers are neither signed nor dated, so a forged one can waste a dial. Others find us this way if a pkarr
-relay that also serves its records by DNS holds ours. Source: iroh 1.4.1 src/address_lookup/dns.rs.
+DNS answers are neither signed nor dated, so a forged answer can waste a dial. Our own record appears in DNS
+only if we publish it to a pkarr relay that also serves DNS. Source: iroh 1.4.1 src/address_lookup/dns.rs.
 """
 
 from __future__ import annotations
@@ -26,12 +26,15 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_records, record_name
 from kukuri_sidecar.wire.ids import EndpointId
 
-LOOKUPS_PER_S = 5.0  # rate limit of our own queries
+LOOKUPS_PER_S = 5.0  # Our outgoing DNS lookups are limited to this rate.
 LOOKUPS_BURST = 20.0
 
 
 class DnsRecords:
-    """DNS source: queries ``servers``, or the system's if empty, for every origin in parallel."""
+    """Looks up an endpoint under all ``origins`` domains in parallel.
+
+    If ``servers`` is empty, the system's DNS servers are used.
+    """
 
     def __init__(
         self,
@@ -56,11 +59,11 @@ class DnsRecords:
 
     @property
     def name(self) -> str:
-        """Name of the source."""
+        """The name of this discovery source in events and results."""
         return "dns"
 
     def disclosure(self) -> Disclosure:
-        """The queried name contains the endpoint id."""
+        """Describe for the privacy report who sees our DNS queries, which contain endpoint ids."""
         asked = ", ".join(map(str, self._servers)) or "the system's DNS servers"
         origins = ", ".join(self._origins)
         seen = f"{asked} see our IP address, and with {origins} the endpoint ids that we look up"

@@ -8,20 +8,27 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_REMEMBERED = 1_000
-MAX_AHEAD_US = 600_000_000  # a record dated further ahead would block all later ones
-# An endpoint updates pkarr relays every five minutes and the DHT every hour: its DHT record may lag behind.
-MAX_LAG_US = 7_200_000_000  # DHT nodes keep a record this long
+# Records dated further into the future than this are rejected: they would make correctly dated records look
+# stale.
+MAX_AHEAD_US = 600_000_000
+# A record may be this much older than the newest record from another source, because endpoints update pkarr
+# relays every five minutes but the DHT only hourly. Two hours is how long DHT nodes keep a record.
+MAX_LAG_US = 7_200_000_000
 
 
 class Freshness:
-    """Newest timestamps of at most ``MAX_REMEMBERED`` endpoints (LRU eviction), shared by all sources."""
+    """Remembers the newest record timestamps of up to ``MAX_REMEMBERED`` endpoints (LRU), to detect replays.
+
+    All discovery sources share one instance.
+    """
 
     def __init__(self, wall_ms: WallMs) -> None:
         self._wall_ms = wall_ms
-        self._newest: dict[EndpointId, dict[str, int]] = {}  # by source
+        # Maps endpoint id -> name of the discovery source -> newest record timestamp in Unix microseconds.
+        self._newest: dict[EndpointId, dict[str, int]] = {}
 
     def restore(self, known: Iterable[tuple[EndpointId, int]]) -> None:
-        """Restore the timestamps of the last run, the most recently seen last."""
+        """Load the timestamps saved by the previous run, given least recently seen endpoint first."""
         for endpoint_id, timestamp_us in known:
             self.admit(endpoint_id, timestamp_us, "")
 
@@ -43,9 +50,9 @@ class Freshness:
         return timestamp_us >= least
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bound: name -> (used, limit)."""
+        """Return how many endpoints are remembered, as name -> (used, limit)."""
         return {"newest_records": (len(self._newest), MAX_REMEMBERED)}
 
     def newest(self) -> Mapping[EndpointId, int]:
-        """Return the newest timestamps (Unix microseconds), the most recently seen endpoint last."""
+        """Return each endpoint's newest record timestamp (Unix microseconds), least recently seen first."""
         return {endpoint_id: max(by_source.values()) for endpoint_id, by_source in self._newest.items()}

@@ -14,12 +14,15 @@ class EntryPoint(Protocol):
     def name(self) -> str:
         """The plugin's name."""
 
-    def load(self) -> Any:  # Any: third-party code
-        """Import the factory."""
+    def load(self) -> Any:  # The result is Any because it comes from third-party code.
+        """Import and return the plugin's factory function."""
 
 
 def installed() -> list[EntryPoint]:
-    """Return the plugins on disk (blocking). The frozen binary has no importlib.metadata, so no plugins."""
+    """Return the entry points of the installed plugins; blocks on disk I/O.
+
+    The list is empty in the frozen binary, which does not include importlib.metadata.
+    """
     try:
         from importlib.metadata import entry_points
     except ImportError:

@@ -36,12 +36,18 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.local_record import TTL_S, LocalRecord, is_question
 
-PATIENCE_S = 3.0  # time for four queries; an endpoint that is present answers the first within 0.3 s
-SETTLE_S = 0.05  # applications join topics in bursts: one record then names them all
+# A lookup lasts this long, enough for four mDNS queries; a live endpoint answers the first within 0.3 s.
+PATIENCE_S = 3.0
+# Announcing a topic change is delayed this long, so that one announcement covers a burst of joins.
+SETTLE_S = 0.05
 
 
 class LocalNetwork:
-    """Source and sink ``local``. Uses the links that have our addresses, or only the given ``interfaces``."""
+    """Finds endpoints and announces our own addresses by mDNS.
+
+    Uses the network interfaces that have one of our addresses; a non-empty ``interfaces`` restricts them by
+    name.
+    """
 
     def __init__(
         self,
@@ -65,17 +71,21 @@ class LocalNetwork:
         self._core = LocalCore(own_id, rng)
         self._multicast = Multicast(self._received)
         self._data = EndpointData()
-        self._reached = 0  # number of links the last datagram was sent on
+        self._reached = 0  # Counts the network interfaces on which the last datagram was sent.
         self._is_running = anyio.Event()
         self._news = anyio.Event()
 
     @property
     def name(self) -> str:
-        """Name of the source and sink."""
+        """The name of this discovery source in events and results."""
         return "local"
 
     def disclosure(self) -> Disclosure:
-        """A query names an endpoint only to those that know its id; our record is readable by everyone."""
+        """Describe for the privacy report what mDNS reveals.
+
+        Anyone on the local network can read our record. Only those who already know an endpoint's id can tell
+        that we are querying for that endpoint.
+        """
         return Disclosure(
             observable="everybody on the local network sees that an iroh node is here, and who knows an"
             " endpoint id, whether we look for it",
@@ -97,7 +107,8 @@ class LocalNetwork:
                 await anyio.sleep_forever()
         finally:
             self._is_running = anyio.Event()
-            if self._nearby.announcer is self:  # otherwise a successor already announces our record
+            # Withdraw our record only if no newer instance has taken over announcing it.
+            if self._nearby.announcer is self:
                 self._nearby.announcer = None
                 self._feed(AnnounceRecord(None))
             self._timer_queue.cancel(self)
@@ -120,9 +131,9 @@ class LocalNetwork:
                 return
 
     async def publish(self, data: EndpointData) -> int:
-        """Announce our record and return the number of links. Later queries are answered automatically.
+        """Announce our record and use it to answer later queries; return on how many interfaces it was sent.
 
-        Raises Offline when no link accepts multicast, NoAddresses for a record without addresses.
+        Raises Offline if no interface accepts multicast, NoAddresses for a record without addresses.
         """
         await self._is_running.wait()
         self._multicast.follow(self._wanted_links())
@@ -151,7 +162,7 @@ class LocalNetwork:
         return self._multicast.is_forbidden
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bounds: name -> (used, limit)."""
+        """Return the usage of the record cache and multicast limits, as name -> (used, limit)."""
         return self._core.cache.fill() | self._multicast.fill()
 
     # --- notifications ---------------------------------------------------------------------------------
@@ -165,9 +176,10 @@ class LocalNetwork:
         self._feed(Introduce())
 
     def network_changed(self) -> None:
-        """Switch to the current links, announce our record there and query for endpoints."""
+        """Switch to the current network interfaces, announce our record on them and query for endpoints."""
         self._multicast.follow(self._wanted_links())
-        if set(self._data.addresses) <= set(self._own_addresses()):  # otherwise ``publish`` follows soon
+        # Do not announce addresses that we have lost; ``publish`` will soon be called with the new addresses.
+        if set(self._data.addresses) <= set(self._own_addresses()):
             self._say()
         self._feed(Look())
 
@@ -219,7 +231,7 @@ class LocalNetwork:
         self._nearby.found(discovered, record.topic_tags)
 
     def _discovered(self, record: LocalRecord) -> Discovered:
-        """Keep only addresses on our own links: a local record must not direct our dials elsewhere."""
+        """Convert an mDNS record, dropping off-link addresses so it cannot make us dial remote hosts."""
         here = self._multicast.links
         near = [one for one in record.addresses if one.port and any(link.reaches(one.host) for link in here)]
         return Discovered(record.endpoint_id, tuple(near[:MAX_ADDRESSES]), record.relay_urls, self.name)

@@ -1,4 +1,4 @@
-"""The interfaces between discovery on the local network and the rendezvous that builds on it."""
+"""The interfaces between mDNS discovery and the code that uses it to find members of our topics."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ class Announcer(Protocol):
         """Announce the record again, because ``LocalTopics.tags`` has changed."""
 
     def introduce(self) -> None:
-        """Announce the record soon, for an endpoint that has just appeared."""
+        """Announce our record soon, so that an endpoint that has just appeared learns about us."""
 
     def network_changed(self) -> None:
         """Announce the record again after a network change."""
 
 
 class LocalTopics(Protocol):
-    """Matches our topics with the endpoints on the local network."""
+    """Finds the endpoints on the local network that share a topic with us."""
 
     announcer: Announcer | None
 
     def tags(self) -> tuple[bytes, ...]:
-        """Return the topic tags for our record."""
+        """Return the tags that stand for our topics in our mDNS record."""
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
         """Handle a new or changed endpoint; ``tags`` is None for a plain iroh node."""

@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 async def as_answered(questions: Sequence[Callable[[], Awaitable[T]]]) -> AsyncGenerator[T | SidecarError]:
-    """Run all questions in parallel; yield results and errors as they arrive. ``aclose`` stops the rest."""
+    """Run the given requests in parallel, and yield each result or SidecarError as it arrives.
+
+    Closing the generator cancels the unfinished requests.
+    """
     send, receive = anyio.create_memory_object_stream[T | SidecarError](len(questions))
 
     async def ask(question: Callable[[], Awaitable[T]]) -> None:
@@ -30,5 +33,7 @@ async def as_answered(questions: Sequence[Callable[[], Awaitable[T]]]) -> AsyncG
             try:
                 for _ in questions:
                     yield await receive.receive()
-            except GeneratorExit:  # the task group would wrap it in a group that ``aclose`` does not accept
+            except GeneratorExit:
+                # Catch GeneratorExit here, or the task group would wrap it in an exception group and make
+                # ``aclose`` fail.
                 tasks.cancel_scope.cancel()

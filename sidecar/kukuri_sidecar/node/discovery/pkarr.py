@@ -1,4 +1,4 @@
-"""Endpoint records at pkarr relays by HTTP(S), which works even where UDP is blocked.
+"""Looks up and publishes address records at pkarr relays over HTTP(S), which works where UDP is blocked.
 
 Sources: iroh 1.4.1 src/address_lookup/pkarr.rs; the relay specification of the pkarr project.
 """
@@ -29,15 +29,16 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
-REQUESTS_PER_S = 2.0  # the default rate limit of pkarr-relay
+REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
 REQUESTS_BURST = 10.0
 KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a record after this time
-PAUSE_S = 4.0  # the public rate limit of iroh-dns-server allows one more write after this time
-MAX_PAUSE_S = 3_600.0  # a relay that demands a longer pause is still asked once an hour
+# Pause this long after a 429 without a usable Retry-After; iroh-dns-server allows another write by then.
+PAUSE_S = 4.0
+MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
 
 
 class PkarrRecords:
-    """Source and sink ``pkarr``: uses all relays in parallel, each independent of the others' failures."""
+    """Looks up and publishes address records at all pkarr relays in parallel; one working relay is enough."""
 
     def __init__(
         self,
@@ -65,11 +66,14 @@ class PkarrRecords:
 
     @property
     def name(self) -> str:
-        """Name of the source and sink."""
+        """The name of this discovery source in events and results."""
         return "pkarr"
 
     def disclosure(self) -> Disclosure:
-        """A relay gives our record to anyone, and some relays copy it to the DHT and DNS."""
+        """Describe for the privacy report what pkarr relays reveal.
+
+        A relay serves our record to anyone, and some relays copy it to the DHT and DNS.
+        """
         relays = ", ".join(self._urls)
         return Disclosure(
             observable=f"{relays}: sees our IP address and the endpoint ids that we look up",
@@ -106,7 +110,8 @@ class PkarrRecords:
 
         A new signature is needed because relays delete old packets. Raises when no relay stored it.
         """
-        if data != self._said:  # we may be in another network, where the old connections are dead
+        # Changed addresses may mean a new network, in which the old HTTP connections are dead.
+        if data != self._said:
             self._said = data
             for relay in self._relays:
                 await relay.close()
@@ -119,7 +124,7 @@ class PkarrRecords:
         return len(self._relays) - len(failures)
 
     def _read(self, packet: SignedPacket) -> Discovered | None:
-        """Decode a packet; None if it is no endpoint record or a replay."""
+        """Decode a packet; return None if it is not an endpoint record or is a replayed old record."""
         try:
             data = parse_packet(packet)
         except DecodeError:
@@ -136,7 +141,7 @@ class PkarrRecords:
 
 
 class _Relay:
-    """One relay, with our rate limit and the pauses that it demanded."""
+    """HTTP client for one pkarr relay; obeys both our own rate limit and the relay's Retry-After."""
 
     def __init__(self, url: str, proxy_url: str | None, timeout_s: float, tally: Tally) -> None:
         self._url = url
@@ -144,7 +149,8 @@ class _Relay:
         self._client = HttpClient(url, proxy_url)
         self._timeout_s = timeout_s
         self._pace = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
-        self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)  # iroh's public relay limits only writes
+        # Retry-After is tracked per HTTP method, because iroh's public relay rate-limits only PUT.
+        self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)
 
     async def close(self) -> None:
         await self._client.close()
@@ -183,7 +189,7 @@ class _Relay:
         return answer
 
     async def _exchange(self, method: str, key: EndpointId, body: bytes) -> HttpAnswer:
-        """Raise RelayUnavailable without an answer or on a 5xx status, RateLimited on status 429."""
+        """Send one request. Raises RateLimited on status 429, RelayUnavailable on 5xx or no response."""
         try:
             with anyio.fail_after(self._timeout_s):
                 answer = await self._client.request(method, encode_zbase32(key), body)

@@ -33,22 +33,24 @@ from kukuri_sidecar.wire.ticket import decode_ticket
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-PREFIX = "python:"  # before a plugin's name; names of the application's providers cannot contain a colon
-MAX_UNHEARD = 32  # questions that a plugin has not started on; above that it counts as hanging
-STOP_PATIENCE_S = 0.1  # for a plugin's cleanup when the node stops
+# Plugin names get this prefix. They cannot clash with the application's provider names, which allow no colon.
+PREFIX = "python:"
+# A plugin with this many requests waiting to start is considered hung, and further requests are refused.
+MAX_UNHEARD = 32
+STOP_PATIENCE_S = 0.1  # A plugin gets this long to clean up when the node stops.
 
 _log = logging.getLogger(__name__)
 
 
 async def run_plugins(entries: Iterable[EntryPoint], registry: ProviderRegistry, own_id: EndpointId) -> None:
-    """Load the plugins and let them answer questions until cancelled."""
+    """Load the plugins and let them serve discovery requests until cancelled."""
     async with anyio.create_task_group() as tasks:
         for entry in entries:
             tasks.start_soon(Plugin(entry, registry, own_id).run)
 
 
 class Plugin:
-    """One plugin, from its import to the end of the node. Its errors are logged."""
+    """Runs one plugin from its import until the node stops. The plugin's errors are logged, not raised."""
 
     def __init__(self, entry: EntryPoint, registry: ProviderRegistry, own_id: EndpointId) -> None:
         self._entry = entry
@@ -58,7 +60,7 @@ class Plugin:
         self._unheard = 0
 
     async def run(self) -> None:
-        """Import, register and answer until cancelled; a plugin that cannot be loaded is skipped."""
+        """Import and register the plugin, then serve until cancelled. A load failure is only logged."""
         portal = await _own_loop(self._name)
         try:
             provider: DiscoveryProvider = await portal.call_async(self._make, abandon_on_cancel=True)
@@ -93,14 +95,14 @@ class Plugin:
     async def _answer(
         self, portal: BlockingPortal, provider: DiscoveryProvider, asked: ProviderRequestEvent
     ) -> None:
-        """Have the plugin's loop answer one question; an answer after the timeout is dropped."""
+        """Run one request in the plugin's event loop; a response that comes after the timeout is dropped."""
         failure: SidecarError | None = None
         with anyio.move_on_after(asked.timeout_ms / 1000):
             try:
                 await portal.call_async(self._work, provider, asked, current_token(), abandon_on_cancel=True)
             except SidecarError as exc:
                 failure = exc
-            except Exception:  # the next question may succeed
+            except Exception:  # Fail only this request: the plugin may still handle the next.
                 _log.exception("%s failed", self._name)
                 failure = InternalError(f"{self._name} failed; the log says how")
             self._registry.respond(asked.request_id, (), failure=failure)
@@ -108,10 +110,11 @@ class Plugin:
     async def _work(
         self, provider: DiscoveryProvider, asked: ProviderRequestEvent, ours: EventLoopToken
     ) -> None:
-        """Run one question in the plugin's loop; pass each result to the node's loop, which validates it."""
+        """Handle a request in the plugin's event loop; pass results to the node's loop for validation."""
         from_thread.run_sync(self._has_begun, token=ours)
         if isinstance(provider, Sink) and asked.kind == "publish":
-            ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()  # (): withdraw our record
+            # A request without a ticket publishes empty data, which withdraws our record.
+            ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()
             await provider.publish(EndpointData(*ours_now))
             return
         finds = cast("AsyncGenerator[Discovered]", provider.resolve(EndpointId.from_hex(asked.endpoint_id)))
@@ -121,10 +124,12 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        self._unheard = 0  # the plugin responds; questions that timed out meanwhile will never start
+        # The plugin is not hung. Reset the count instead of decrementing it, because requests that timed out
+        # while waiting will never start.
+        self._unheard = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:
-        """Validate and forward a result; return False if the question is closed."""
+        """Validate and forward a result; return False if the request is no longer pending."""
         hosts = tuple(HostPort.parse(str(HostPort(*address))) for address in found.addresses)
         relays = tuple(url for url in found.relay_urls if is_relay_url(url))
         return self._registry.respond(

@@ -1,4 +1,4 @@
-"""Source and sink ``provider``: merges the results of the application's and the plugins' providers."""
+"""The discovery source ``provider``: combines all providers registered by the application or by plugins."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ _log = logging.getLogger(__name__)
 
 
 class ProviderSource:
-    """Asks all providers in parallel. Their results are trusted like user input, private addresses too."""
+    """Queries all providers in parallel. Results are trusted, so even private addresses are accepted."""
 
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
-        """``keepers`` names the providers that store our ticket; another set makes another sink."""
+        """``keepers`` names the providers that store our addresses; changing them recreates the source."""
         self._registry = registry
         self._own_id = own_id
         self._keepers = keepers
 
     @property
     def name(self) -> str:
-        """Name of the source and sink."""
+        """The name of this discovery source in events and results."""
         return NAME
 
     def disclosure(self) -> Disclosure:
-        """What providers do with our queries is unknown to us."""
+        """Name the providers for the privacy report; we cannot know to whom they pass our data."""
         asked = ", ".join(self._registry.names("resolve"))
         return Disclosure(
             observable=f"these providers hear whom we look for: {asked}" if asked else None,
@@ -50,7 +50,8 @@ class ProviderSource:
 
         Raises the first failure when no provider found anything.
         """
-        addresses: dict[str, dict[SocketAddr, None]] = {}  # by provider
+        # Both dicts map a provider's name to its results; the inner dicts serve as ordered sets.
+        addresses: dict[str, dict[SocketAddr, None]] = {}
         relays: dict[str, dict[str, None]] = {}
         failures: list[SidecarError] = []
         async with aclosing(self._registry.ask("resolve", endpoint_id)) as answers:
@@ -107,7 +108,7 @@ def _add(known: dict[_ItemT, None], items: Iterable[_ItemT], most: int) -> None:
 
 
 def _in_turn(lists: Iterable[Iterable[_ItemT]], most: int) -> tuple[_ItemT, ...]:
-    """Interleave the lists up to ``most`` distinct items, so that no provider takes all places."""
+    """Take up to ``most`` distinct items from the lists round-robin, so no list crowds out the others."""
     rows = zip_longest(*lists)
     distinct = dict.fromkeys(item for row in rows for item in row if item is not None)
     return tuple(distinct)[:most]

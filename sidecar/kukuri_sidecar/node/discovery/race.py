@@ -20,10 +20,10 @@ _log = logging.getLogger(__name__)
 
 
 class Race:
-    """One lookup by several providers. Its attributes can be read at any time.
+    """One address lookup, run by several providers in parallel. Its attributes can be read while it runs.
 
-    ``latency_s`` holds the seconds until each provider's first usable result, ``errors`` the error kind of
-    every provider that finished without one.
+    ``latency_s`` holds the seconds until each provider's first usable result. ``errors`` holds the error kind
+    of each provider that finished without a result.
     """
 
     def __init__(
@@ -32,7 +32,7 @@ class Race:
         providers: Sequence[DiscoveryProvider],
         on_latency: Callable[[str, float], None] = lambda *_: None,
     ) -> None:
-        """``on_latency`` is called for each new entry in ``latency_s``."""
+        """``on_latency`` is called with a provider's name and the elapsed seconds at its first result."""
         self._endpoint_id = endpoint_id
         self._providers = providers
         self._on_latency = on_latency
@@ -43,10 +43,10 @@ class Race:
     async def run(
         self, found: Callable[[Discovered], None], *, timeout_s: float, until_first: bool = False
     ) -> None:
-        """Call ``found`` for each result until all providers have finished, or until the first result.
+        """Call ``found`` for each result until all providers finish; ``until_first`` stops after one result.
 
-        A provider that takes too long gets the error ``dial_timeout``; one that is cancelled because another
-        was faster gets none.
+        A provider without a result at the timeout gets the error ``dial_timeout``. No error is recorded for a
+        provider that is cancelled because another was faster.
         """
         self._started_at = anyio.current_time()
         with anyio.move_on_after(timeout_s) as limit:

@@ -27,13 +27,17 @@ from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
-LOCAL_INTERVAL_S = 3600.0  # between two reports to the application; queries are answered all the time
-PROVIDER_INTERVAL_S = 3600.0  # providers may expire our ticket, as DHT nodes do
+# Republishing on the local network can be this rare: it only serves to report to the application, since mDNS
+# queries are answered at any time.
+LOCAL_INTERVAL_S = 3600.0
+# Our addresses are republished to custom providers at this interval, as they may expire entries like DHT
+# nodes do.
+PROVIDER_INTERVAL_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
 class SourceContext:
-    """Services of the node that its sources use; the same ones for the node's whole life."""
+    """The parts of the node that discovery sources use; none is replaced while the node runs."""
 
     identity: SecretKey
     dht: Dht
@@ -43,7 +47,7 @@ class SourceContext:
     nearby: LocalTopics
     timer_queue: TimerQueue
     tallies: Mapping[str, Tally]
-    """Query statistics by source."""
+    """Query statistics, keyed by the name of the discovery source ("dns", "pkarr", "local")."""
     emit: Emit
     rng: Rng
     wall_ms: WallMs
@@ -137,4 +141,7 @@ _ROWS: tuple[Callable[[Config, SourceContext], Iterable[Source]], ...] = (
     _pkarr,
     _provider,
 )
-"""Each function returns nothing if its source is disabled. Heavy modules are imported inside it."""
+"""One factory per discovery source; a factory returns nothing if the configuration disables its source.
+
+Modules that are slow to load are imported inside the factory that needs them.
+"""

@@ -1,5 +1,5 @@
 """Insight: metrics, health and privacy disclosures of the node.
 
-Services keep plain counters and report how full their bounds are (``fill``). Once a second ``insight`` reads
-them; ``health`` is a pure function of those readings and the time.
+Each service keeps plain counters and reports the usage of its limits through ``fill``. The ``insight`` module
+reads both; the ``health`` module derives the node's health from one reading a second, without I/O.
 """

@@ -1,7 +1,7 @@
-"""Health of the node, judged by the services' counters, without I/O or a clock.
+"""Derives the node's health from the services' counters, without I/O or a clock.
 
-A worse state is shown only after it has lasted ``SETTLE_S``, a better one at once, so that a component at the
-threshold does not flap. ``since`` is when a state really began.
+To prevent flapping, a change for the worse is reported only after it has lasted ``SETTLE_S``; an improvement
+is reported at once. ``since`` is when a state began, not when it was first reported.
 """
 
 from __future__ import annotations
@@ -15,50 +15,59 @@ from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
 from kukuri_sidecar.proto.tally import Tally
 
-SETTLE_S = 5.0  # longer than the effect of one lost packet, shorter than a person's patience
-GRACE_S = 30.0  # a lookup in the public DHT takes 2 to 8 s, a dial 10 s, and one of each may fail
-MIN_GOOD_NODES = 8  # with fewer, the DHT is degraded
-DHT_ANSWER_S = 900.0  # without an answer for this long, the DHT is not ok
+# A worse state is reported only after lasting this long, which hides a single lost packet but keeps no user
+# waiting.
+SETTLE_S = 5.0
+# A component may stay "starting" this long. A public DHT lookup takes 2 to 8 s and a dial up to 10 s, and
+# each may need a retry.
+GRACE_S = 30.0
+MIN_GOOD_NODES = 8  # The DHT counts as degraded with fewer good nodes than this in its routing table.
+DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
 LAG_S = 60.0  # lost events and refused publishes count as a problem for this long
 SILENCE_S = 30.0  # sending for this long without receiving anything is a failure
-MIN_EVIDENCE = 8  # datagrams; fewer may all have gone to one dead peer or an address without a route
-MAX_FAILURES = 3  # consecutive failures of every server: more cannot be chance
-SLOW_HOST_BYTES = 1 << 20  # backlog of an application that reads too slowly
+# UDP counts as broken only after this many unanswered or rejected datagrams; fewer could all have been
+# addressed to one dead or unroutable peer.
+MIN_EVIDENCE = 8
+# DNS or pkarr goes from degraded to failed once each of its servers has failed this many times in a row.
+MAX_FAILURES = 3
+# The application counts as reading too slowly once this much output is queued for it.
+SLOW_HOST_BYTES = 1 << 20
 
 _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Input of one health check. None: switched off."""
+    """Input of one health check. The field of a disabled component (``dht``, ``dns``, ...) is None."""
 
     online: Online
     topics: TopicHealth
     connected: int
     max_peers: int
     dht: DhtFigures | None = None
-    has_dht_contacts: bool = True  # there are nodes to bootstrap from
+    has_dht_contacts: bool = True  # True if we know DHT nodes to bootstrap from.
     dns: Tally | None = None
     pkarr: Tally | None = None
     relay: RelayFacts | None = None
     local: LocalFacts | None = None
     udp: Udp = Udp.UNKNOWN
-    is_udp_shut_here: bool = False  # blocked by a firewall on this machine
+    is_udp_shut_here: bool = False  # True if a firewall on this machine, not the network, blocks UDP.
     datagrams_sent: int = 0
-    datagrams_refused: int = 0  # rejected by our own operating system
+    datagrams_refused: int = 0  # Counts datagrams that our own operating system refused to send.
     datagrams_received: int = 0
     dials_failed: int = 0
-    dial_error: str | None = None  # kind of the last failure
-    received: int = 0  # messages
+    dial_error: str | None = None  # The error kind of the most recent failed dial.
+    received: int = 0  # Counts the topic messages received.
     published: int = 0
-    limited: int = 0  # publishes refused by the rate limit
+    limited: int = 0  # Counts publish calls rejected by the rate limit.
     lagged: int = 0
     queue_bytes: int = 0
-    is_host_deaf: bool = False  # a write to the application is blocked
+    # True while a write to the application blocks because the application is not reading.
+    is_host_deaf: bool = False
     writes_to_host: int = 0
     has_profile: bool = False
-    writes: int = 0  # to the disk
-    write_error: str | None = None  # of the last one
+    writes: int = 0  # Counts disk writes to the profile folder.
+    write_error: str | None = None  # The error of the most recent disk write; None if it succeeded.
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +77,7 @@ class HealthVerdict:
     state: State
     detail: str
     last_error: str | None = None
-    is_certain: bool = False  # shown at once, however bad
+    is_certain: bool = False  # If true, a worse state is reported at once instead of after SETTLE_S.
 
 
 OFF = HealthVerdict("disabled", "switched off")
@@ -76,35 +85,41 @@ OFF = HealthVerdict("disabled", "switched off")
 
 @dataclass(slots=True)
 class Shown:
-    """State that is shown for a component. ``since`` in monotonic seconds."""
+    """The health state currently reported for a component; it began at ``since`` (monotonic seconds)."""
 
     verdict: HealthVerdict
     since: float
-    worse: tuple[State, float] | None = None  # a worse state that has not lasted long enough, and its start
+    # A worse state that is not reported until it has lasted SETTLE_S, and the time at which it began.
+    worse: tuple[State, float] | None = None
 
 
 @dataclass(slots=True)
 class _Times:
-    """Times of the last events (monotonic seconds), found by comparing successive observations."""
+    """When each condition relevant to health began or last occurred, in monotonic seconds.
+
+    The times are found by comparing successive readings of the counters.
+    """
 
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
-    unanswered: float | None = None  # the first send since the last datagram received
-    unanswered_from: int = 0  # datagrams sent before that
-    refused_from: int = 0  # datagrams refused before the last successful send
+    # When we first sent a datagram after last receiving one; None if we have sent nothing since.
+    unanswered: float | None = None
+    unanswered_from: int = 0  # The value of `datagrams_sent` before the first unanswered datagram.
+    refused_from: int = 0  # The value of `datagrams_refused` at the last successful send.
     lagged: float = -inf
     limited: float = -inf
     written: float = -inf
-    lonely: float | None = None  # no connection while a topic is joined
-    failures_before: int = 0  # dials that had failed before that
+    # Since when we have been in a topic without any connected peer; None if that is not the case.
+    lonely: float | None = None
+    failures_before: int = 0  # The value of `dials_failed` at the time stored in `lonely`.
     isolated: float | None = None
     local_on: float = inf
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """Changes found by the last observation; false if there are none."""
+    """The health changes found by one ``observe`` call; the object is falsy if nothing changed."""
 
     components: Mapping[str, State] = field(default_factory=dict)
     is_other_overall: bool = False
@@ -114,7 +129,7 @@ class Changes:
 
 
 class HealthWatch:
-    """Tracks the node's health by successive observations, at most seconds apart."""
+    """Tracks the node's health over time. Call ``observe`` at least every few seconds."""
 
     def __init__(self) -> None:
         self.components: dict[str, Shown] = {}
@@ -175,7 +190,7 @@ class HealthWatch:
 
 
 def judge(facts: Facts, times: _Times, now: float) -> dict[str, HealthVerdict]:
-    """Judge every component by this observation alone."""
+    """Return the current verdict for every component, before the delay against flapping is applied."""
     return {
         "dht": _dht(facts, times, now),
         "dns": _servers(facts.dns, "server"),
@@ -210,7 +225,7 @@ def _dht(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _servers(tally: Tally | None, noun: str) -> HealthVerdict:
-    """Judge by the best server: one that answers is enough."""
+    """Return the health of a group of DNS servers or pkarr relays; it is ok if any of them responds."""
     if tally is None:
         return OFF
     asked = len(tally.failing)
@@ -264,7 +279,8 @@ def _udp(facts: Facts, times: _Times) -> HealthVerdict:
     if times.unanswered is not None:
         count = facts.datagrams_sent - times.unanswered_from
         if times.sent >= times.unanswered + SILENCE_S and count >= MIN_EVIDENCE:
-            if facts.dht and facts.has_dht_contacts:  # several hosts in different networks were contacted
+            # The DHT contacts many unrelated hosts, so total silence means that we are offline.
+            if facts.dht and facts.has_dht_contacts:
                 return HealthVerdict("failed", f"{count} datagrams left, none came", "offline")
             return HealthVerdict("degraded", f"{count} datagrams left, none came", "dial_timeout")
     if not facts.datagrams_received:
@@ -328,7 +344,7 @@ def _rpc(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _show(shown: Shown, verdict: HealthVerdict, now: float) -> bool:
-    """Apply a verdict; return whether the shown state has changed."""
+    """Update ``shown``, delaying a worse state by ``SETTLE_S``; return whether the reported state changed."""
     before, after = shown.verdict.state, verdict.state
     if after == before:
         shown.verdict, shown.worse = verdict, None

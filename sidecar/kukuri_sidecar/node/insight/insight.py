@@ -1,6 +1,6 @@
-"""Observes all services for the node's metrics and health, without changing them.
+"""Reads the state of all services to compute the node's metrics and health.
 
-The owner of the node calls ``tick`` about once a second, from a timer that it has anyway.
+This module has no timer of its own: the code that runs the node calls ``tick`` about once a second.
 """
 
 from __future__ import annotations
@@ -55,18 +55,20 @@ from kukuri_sidecar.proto.latencies import Latencies
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.ticket import parse_peer
 
-BANDWIDTH_S = 5.0  # averaging window: short enough to show a burst, long enough for a readable number
+# Bandwidth is averaged over this window: short enough to show a burst, long enough for a steady reading.
+BANDWIDTH_S = 5.0
 SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
 @dataclass(frozen=True, slots=True)
 class RpcStatus:
-    """State of the connection to the application, which only the owner of the node knows."""
+    """State of the JSON-RPC connection to the host application, supplied by the RPC layer."""
 
     rpc: RpcFigures = field(default_factory=lambda: RpcFigures(0, 0, 0, 0, 0))
     tasks: int = 0
     loop_lag_p99_ms: int = 0
-    is_deaf: bool = False  # a write to the application is blocked
+    # True while a write to the application blocks because the application is not reading.
+    is_deaf: bool = False
     writes: int = 0
     fill: Fill = field(default_factory=dict)
 
@@ -89,7 +91,7 @@ class NodeView(Protocol):
 
 
 class Insight(Service):
-    """Metrics and health of the node. The owner of the node must set ``host``."""
+    """Computes metrics and health. The RPC layer sets the ``host`` callback to report its status."""
 
     def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus
@@ -111,7 +113,7 @@ class Insight(Service):
             await self._due.wait()
 
     def tick(self) -> None:
-        """Request an observation; works outside of tasks."""
+        """Wake ``run`` to update health and rates; may be called from a plain event loop callback."""
         self._due.set()
 
     def observe(self) -> Facts:
@@ -205,7 +207,7 @@ class Insight(Service):
         )
 
     def figures(self) -> Figures:
-        """Return all metrics; reading them changes none."""
+        """Return all metrics, without resetting any counter."""
         services, host, now = self._services, self.host(), anyio.current_time()
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
         dht, held = services.dht.figures(), services.topics.swarm.held_counters

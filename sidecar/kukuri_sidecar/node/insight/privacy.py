@@ -1,4 +1,4 @@
-"""Privacy report: what we disclose, to whom and for how long, as stated by the services that do it."""
+"""Privacy report: collects from every service what it discloses about us, to whom and for how long."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay
 
 @dataclass(frozen=True, slots=True)
 class Privacy:
-    """``topics`` lists all joined topics, each with the rendezvous schemes that it uses at present."""
+    """The privacy report. ``topics`` pairs each joined topic with the schemes in use to find its members."""
 
     published: tuple[SinkDisclosure, ...]
     observable: tuple[str, ...]

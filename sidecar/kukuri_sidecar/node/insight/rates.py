@@ -6,18 +6,18 @@ from collections import deque
 from collections.abc import Sequence
 
 MINUTE_S = 60.0
-STEP_S = 1.0  # between two samples
-MAX_NOTES = 64  # slightly more than a minute
+STEP_S = 1.0  # This is the expected interval between two samples.
+MAX_NOTES = 64  # This many samples cover slightly more than a minute.
 
 
 class Rates:
-    """Samples the same counters about once a second."""
+    """Computes per-second rates of a fixed list of counters, from samples taken about once a second."""
 
     def __init__(self) -> None:
         self._notes: deque[tuple[float, Sequence[int]]] = deque(maxlen=MAX_NOTES)
 
     def note(self, now: float, totals: Sequence[int]) -> None:
-        """Add a sample of the counters; samples that follow too soon are ignored."""
+        """Add a sample of the counters, unless the previous sample is less than ``STEP_S / 2`` old."""
         if not self._notes or now >= self._notes[-1][0] + STEP_S / 2:
             self._notes.append((now, totals))
 

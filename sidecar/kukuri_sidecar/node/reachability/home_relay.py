@@ -14,13 +14,17 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
 
-PUBLIC_DELAY_S = 0.25  # loading TLS and four handshakes must not slow the first answers to the host
-MEASURE_S = 1.0  # how long we wait for faster relays after the first one has answered
-PATIENCE_S = 3.0  # a restarting relay is back by then, so that no published record has to change
+# Connecting to the four public relays is delayed this long at startup, so that loading TLS and the handshakes
+# do not slow the first RPC responses.
+PUBLIC_DELAY_S = 0.25
+MEASURE_S = 1.0  # Once one relay's latency is measured, wait this long for the other relays before choosing.
+# Wait this long before giving up on the home relay, so that a relay restart does not change our published
+# records.
+PATIENCE_S = 3.0
 
 
 class HomeRelay(Service):
-    """Chooses the home relay. ``url`` is None while no relay serves us."""
+    """Chooses the home relay, through which peers reach us. ``url`` is None while we have no home relay."""
 
     def __init__(self, context: NodeContext, transport: Transport) -> None:
         self.url: str | None = None
@@ -28,7 +32,7 @@ class HomeRelay(Service):
         self._changed = context.check_addresses
         self._urls = home_relays(context.config)
         self._news = anyio.Event()
-        self._is_asked = False  # a new choice was requested
+        self._is_asked = False  # True if choose_anew() was called after the current relay selection began.
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
@@ -38,27 +42,27 @@ class HomeRelay(Service):
             self.choose_anew()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Choose again in another network, where another relay may be nearer."""
+        """Choose the home relay again after moving to a new network, where another relay may be nearer."""
         if NetworkChange.MOVED in change:
             self.choose_anew()
 
     def choose_anew(self) -> None:
-        """Measure the relays again, after a change of the network or of the list."""
+        """Restart home relay selection, after the network or the configured relays have changed."""
         self._is_asked = True
         self.tell()
 
     def tell(self) -> None:
-        """Check the relays again, because the state of one has changed."""
+        """Wake the tasks that are waiting for the state of a relay connection to change."""
         news, self._news = self._news, anyio.Event()
         news.set()
 
     def facts(self) -> RelayFacts:
-        """Return the facts by which our health is judged."""
+        """Return, for the health check, the home relay and the numbers of configured and failing relays."""
         failing = sum(self._paths.is_failing(url) for url in self._urls)
         return RelayFacts(self.url, len(self._urls), failing)
 
     async def ask(self, url: str) -> RelayUnavailable | None:
-        """Return None once the relay serves us, or the reason why it does not. Has no timeout of its own."""
+        """Connect to the relay if needed; return None once it accepts us, or the error. Has no timeout."""
         link = self._paths.link(url)
         if link is None:
             return RelayUnavailable(f"{url}: too many relays", url=url, reason="too many relays")
@@ -67,7 +71,7 @@ class HomeRelay(Service):
         return None if link.is_served else link.error
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Keep a home relay until cancelled; ``task_status`` is started at once."""
+        """Select a home relay and replace it when lost, until cancelled. Does not delay startup."""
         task_status.started()
         if self._urls == PUBLIC_RELAYS:
             await anyio.sleep(PUBLIC_DELAY_S)
@@ -81,7 +85,7 @@ class HomeRelay(Service):
             with anyio.move_on_after(PATIENCE_S):
                 await self._until(lambda: any(map(self._is_measured, self._urls)))
             if not (self._is_asked or any(map(self._is_measured, self._urls))):
-                self._move(None)  # the previous home relay does not serve us here
+                self._move(None)  # No relay responded in time, so stop advertising the previous home relay.
                 await self._until(lambda: any(map(self._is_measured, self._urls)))
             with anyio.move_on_after(MEASURE_S):
                 await self._until(lambda: all(map(self._is_measured, self._urls)))
@@ -93,7 +97,7 @@ class HomeRelay(Service):
                 await self._while_served(home)
 
     async def _while_served(self, home: str) -> None:
-        """Return when the home relay is lost for good or a new choice was requested."""
+        """Wait until the home relay has been down for ``PATIENCE_S``, or ``choose_anew`` is called."""
         while not self._is_asked:
             await self._until(lambda: not self._is_measured(home))
             with anyio.move_on_after(PATIENCE_S):
@@ -103,7 +107,7 @@ class HomeRelay(Service):
                 return
 
     async def _until(self, is_true: Callable[[], bool]) -> None:
-        """Wait for the condition, or for ``choose_anew``."""
+        """Wait until ``is_true()`` holds or ``choose_anew`` is called."""
         while not (is_true() or self._is_asked):
             await self._news.wait()
 

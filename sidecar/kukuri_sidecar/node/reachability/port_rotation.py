@@ -1,7 +1,7 @@
-"""Periodic change of the UDP port against tracking; off unless configured.
+"""Changes the UDP port periodically to make tracking harder; off unless configured.
 
-Published records and notes of other peers then point to a dead port. The IP address stays visible; only
-relays hide it.
+After a change, old published records and addresses cached by peers point to a closed port. The IP address
+stays visible; only relays hide it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.service import Service
 from kukuri_sidecar.proto.core import Rng
 
-SPREAD = 0.25  # random part of the interval, either way: the time of the change must not identify us
+# The interval varies randomly by up to this fraction, so that the timing of port changes cannot identify us.
+SPREAD = 0.25
 HOUR_S = 3600.0
 
 _log = logging.getLogger(__name__)
@@ -50,5 +51,5 @@ class PortRotation(Service):
                 continue
             try:
                 await self._change_port()
-            except InvalidConfig as exc:  # the old port stays in use
+            except InvalidConfig as exc:  # Binding a new port failed, so the old port stays in use.
                 _log.warning("no other port could be bound: %s", exc.message)

@@ -13,32 +13,41 @@ from math import inf
 
 from kukuri_sidecar.node.states import Udp
 
-DOUBT_S = 0.9  # on a good network every answer has arrived by then
-SILENCE_S = 2.4  # on a bad network every answer has arrived by then; the verdict takes at most 4 s
-MIN_SILENT_HOSTS = 2  # one host may be dead, but hardly several of different networks at once
-MIN_DENIED = 3  # consecutive datagrams; a full connection tracking table refuses single ones
-PAUSE_S = 10.0  # between two probes
-LOOK_S = 0.5  # between two calls of ``observe`` while hosts are silent
-LONGEST_LOOK_S = 1.5  # a longer gap between two calls (busy, suspended) does not count as silence
+# Probing starts after this long without a UDP response; a good network answers sooner than that.
+DOUBT_S = 0.9
+# UDP may be declared blocked after this long without a response; even a bad network answers sooner than that.
+# Detection as a whole then takes at most 4 s.
+SILENCE_S = 2.4
+# Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
+MIN_SILENT_HOSTS = 2
+# Blame a local firewall only after this many denied sends in a row, because a full connection tracking table
+# also denies an occasional send.
+MIN_DENIED = 3
+PAUSE_S = 10.0  # Two probes of the same kind are at least this far apart.
+LOOK_S = 0.5  # ``observe`` should be called at this interval while our datagrams go unanswered.
+# A gap between two ``observe`` calls counts as at most this much silence, as the process may have been busy
+# or suspended.
+LONGEST_LOOK_S = 1.5
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What was observed at one moment; the counters only grow."""
+    """Network activity so far; ``sent``, ``received`` and ``denied`` are cumulative datagram counts."""
 
     sent: int = 0
     received: int = 0
-    denied: int = 0  # refused by a firewall of this machine
-    silent_hosts: int = 0  # should answer, were asked since the last answer of any host, and are late
-    tcp_answered_at: float | None = None  # the last answer over TCP, in monotonic seconds
+    denied: int = 0  # Counts datagrams that a firewall on this machine refused to send.
+    # Counts hosts whose response is overdue, among those contacted since we last heard from any host.
+    silent_hosts: int = 0
+    tcp_answered_at: float | None = None  # When a server last responded over TCP, in monotonic seconds.
 
 
 class Wish(Flag):
-    """Probes that would help to decide."""
+    """The probes that the detector wants its caller to send, to find out whether UDP is blocked."""
 
     NOTHING = 0
-    ASK_HOSTS = auto()  # some hosts that should answer over UDP
-    ASK_SERVER = auto()  # any server, over TCP
+    ASK_HOSTS = auto()  # Send UDP queries to some hosts that are expected to respond.
+    ASK_SERVER = auto()  # Send a request to any server over TCP, to test whether we are online at all.
 
 
 class UdpBlockDetector:
@@ -49,26 +58,28 @@ class UdpBlockDetector:
 
     def __init__(self, now: float) -> None:
         self.udp = Udp.UNKNOWN
-        self.is_local = False  # blocked by this machine itself, as by its firewall
+        self.is_local = False  # True if this machine (its firewall, say) blocks UDP, rather than the network.
         self._before = Seen()
         self.restart(now)
 
     @property
     def is_in_doubt(self) -> bool:
-        """Return whether hosts are silent and the reason is unknown."""
+        """Return whether our datagrams are going unanswered but UDP has not been declared blocked yet."""
         return self._silent_s is not None and self.udp is not Udp.BLOCKED
 
     def restart(self, now: float) -> None:
-        """Reset the verdict, because it was about another network."""
+        """Reset the UDP state to unknown; call this after moving to another network."""
         self.udp = Udp.UNKNOWN
         self._looked_at = now
-        self._silent_s: float | None = None  # since something was sent that is still unanswered
-        self._proof_from: float | None = now  # a TCP answer counts as proof if it is later than this
+        # For how many seconds our datagrams have gone unanswered; None if no response is outstanding.
+        self._silent_s: float | None = None
+        # Only a TCP response from this time on proves that we were online while UDP was silent.
+        self._proof_from: float | None = now
         self._denied_from = self._before.denied
         self._asked_hosts_at = self._asked_server_at = -inf
 
     def observe(self, seen: Seen, now: float) -> Wish:
-        """Update the verdict; return the probes that would help to decide."""
+        """Update ``udp`` from the latest counters; return the probes that the caller should send next."""
         before, self._before = self._before, seen
         looked_s, self._looked_at = min(now - self._looked_at, LONGEST_LOOK_S), now
         if seen.received > before.received:
@@ -86,7 +97,7 @@ class UdpBlockDetector:
         elif seen.denied >= self._denied_from + MIN_DENIED:
             self.udp, self.is_local = Udp.BLOCKED, True
         if self.udp is Udp.BLOCKED:
-            return self._ask_hosts(now)  # to notice when UDP works again
+            return self._ask_hosts(now)  # Keep probing, to notice when UDP works again.
         if self._silent_s is None or self._proof_from is None:
             return Wish.NOTHING
         self._silent_s += looked_s

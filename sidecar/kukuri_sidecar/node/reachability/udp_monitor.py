@@ -1,4 +1,4 @@
-"""Monitors whether UDP gets through, and sends probes when silence could mean that it does not."""
+"""Monitors whether UDP is blocked, and sends probes when our datagrams go unanswered."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import Udp
 from kukuri_sidecar.node.transport import Transport
 
-LATE_S = 1.0  # a connected peer that has acknowledged nothing for so long is silent
-ASK_S = 5.0  # timeout of the request over TCP
+LATE_S = 1.0  # A peer counts as silent if we await its ACK and have received nothing from it for this long.
+ASK_S = 5.0  # The HTTP request that tests whether TCP still works times out after this long.
 
 
 class UdpMonitor(Service):
-    """Feeds a ``UdpBlockDetector``, sends its probes and reports its verdict. Call ``look`` once a second."""
+    """Passes packet counters to a ``UdpBlockDetector``, sends the probes it requests and reports its verdict.
+
+    Call the ``look`` method once a second.
+    """
 
     def __init__(
         self, context: NodeContext, transport: Transport, dht: Dht, local: LocalEndpoint, discovery: Discovery
@@ -34,18 +37,18 @@ class UdpMonitor(Service):
         self._local = local
         self._discovery = discovery
         self._tallies = discovery.tallies
-        self._verdict: UdpBlockDetector | None = None  # None before the first look
-        self._was_blocked = False  # UDP was blocked and has not worked since
+        self._verdict: UdpBlockDetector | None = None  # The detector is created by the first call of look().
+        self._was_blocked = False  # True from when UDP is found blocked until it is seen to work again.
         self._wants_answer = anyio.Event()
 
     @property
     def udp(self) -> Udp:
-        """The verdict of the last look."""
+        """The detector's latest verdict: UDP works, is blocked, or its state is unknown."""
         return self._verdict.udp if self._verdict else Udp.UNKNOWN
 
     @property
     def is_blocked(self) -> bool:
-        """Return whether UDP is blocked here."""
+        """Return whether this machine or its network blocks UDP."""
         return self.udp is Udp.BLOCKED
 
     @property
@@ -54,7 +57,7 @@ class UdpMonitor(Service):
         return self._verdict is not None and self._verdict.is_local
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Reset the verdict in another network."""
+        """Forget whether UDP is blocked when this machine moves to another network."""
         if NetworkChange.MOVED not in change:
             return
         self._was_blocked = False
@@ -62,13 +65,16 @@ class UdpMonitor(Service):
             self._verdict.restart(anyio.current_time())
 
     def explain(self, error: SidecarError) -> SidecarError:
-        """Return the cause of a failed dial: UdpBlocked if UDP is blocked and no relay was tried."""
+        """Turn a dial timeout into UdpBlocked if UDP is blocked and no relay was tried.
+
+        Any other error is returned unchanged.
+        """
         if self.is_blocked and isinstance(error, DialTimeout) and not _has_relay(error):
             return UdpBlocked("no UDP gets through here, and no relay leads to this peer")
         return error
 
     def look(self, now: float | None = None) -> None:
-        """Update the verdict and report a change."""
+        """Re-evaluate whether UDP is blocked, start any probes needed, and notify the node of a change."""
         now = anyio.current_time() if now is None else now
         verdict = self._verdict = self._verdict or UdpBlockDetector(now)
         before = verdict.udp
@@ -90,16 +96,18 @@ class UdpMonitor(Service):
             self._context.network_changed(NetworkChange.UDP_RETURNED)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Send the requests over TCP that the detector asks for, until cancelled."""
+        """Test TCP connectivity with a pkarr lookup whenever the detector requests it, until cancelled."""
         task_status.started()
         while True:
             await self._wants_answer.wait()
             self._wants_answer = anyio.Event()
             pkarr = self._discovery.provider("pkarr")
             if pkarr is None:
-                continue  # a connected relay proves by itself that TCP works
+                # Without pkarr there is no server to probe; traffic from an iroh relay can still show that
+                # TCP works.
+                continue
             with anyio.move_on_after(ASK_S), suppress(SidecarError):
-                async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]  # generators
+                async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]
                     async for _ in records:
                         break
             self.look()

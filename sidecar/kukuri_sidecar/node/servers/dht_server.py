@@ -29,15 +29,18 @@ from kukuri_sidecar.proto.dht.subnets import is_local
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-MAX_NODES = 4_096  # limited by the file descriptors of a process
+MAX_NODES = 4_096  # Each node needs a socket, and a process has a limited number of file descriptors.
 MAX_DELAY_MS = 10_000
-NAMED_NODES = 8  # addresses reported for a network; enough to bootstrap from
-PARALLEL_JOINS = 16  # more are not faster, as one CPU core is busy
-FIRST_CONTACTS = 8  # a new node of a network starts with this many near and this many random ones
-SUBNETS = 250  # /24s of 127.1.0.0/16 that the nodes of a network are spread over
-NETWORK_HOST = "127.0.0.1"  # with this bind address, a network is spread over all of loopback
+NAMED_NODES = 8  # At most this many node addresses are printed, which is enough to bootstrap from.
+PARALLEL_JOINS = 16  # This many nodes join at a time; more would be no faster, as joining is CPU-bound.
+# A joining node is given this many of the nodes closest to its id, plus this many random nodes.
+FIRST_CONTACTS = 8
+SUBNETS = 250  # The nodes of a test network are spread over this many /24 subnets of 127.1.0.0/16.
+# With this bind address, each node of a test network gets its own loopback IP address where the OS allows it.
+NETWORK_HOST = "127.0.0.1"
 
-PUBLIC = DhtCoreConfig(mode="server", serve_bytes_per_s=256_000.0)  # for about 1,000 queries a second
+# A public node gets enough upload bandwidth to answer about 1,000 queries a second.
+PUBLIC = DhtCoreConfig(mode="server", serve_bytes_per_s=256_000.0)
 # The nodes of a local network may all share one address, so the limits for each address must be high.
 LOCAL = DhtCoreConfig(
     mode="server",
@@ -46,7 +49,9 @@ LOCAL = DhtCoreConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    amplification=20.0,  # a read-only Rust node cannot prove its address, and spoofing is no threat here
+    # Allow large responses to unverified addresses: read-only nodes of the Rust DHT implementation cannot be
+    # verified, and spoofing is no threat on a local network.
+    amplification=20.0,
 )
 
 
@@ -68,7 +73,7 @@ class DhtServerOptions:
 def check_options(
     *, bind: str, bootstrap: Sequence[str], nodes: int, dead: float, delay_ms: int
 ) -> DhtServerOptions:
-    """Validate the command line options. Raises InvalidConfig with the name of the wrong one."""
+    """Validate the command line options. Raises InvalidConfig, which names the invalid option."""
     for index, text in enumerate(bootstrap):
         try:
             HostPort.parse(text)
@@ -85,18 +90,18 @@ def check_options(
 
 
 class DhtServer:
-    """DHT nodes that serve until cancelled. When all have joined, ``run`` reports some live addresses."""
+    """Runs one or more DHT nodes. Once all have joined, ``run`` reports addresses to bootstrap from."""
 
     def __init__(self, options: DhtServerOptions, rng: Rng) -> None:
         self._options = options
         self._rng = rng
         self._timer_queue = TimerQueue()
         self._members: list[_HostedNode] = []
-        self._delay_s = 0.0  # 0 until the network has formed
+        self._delay_s = 0.0  # The simulated send delay stays 0 until all nodes have joined.
         self._late: deque[tuple[float, UdpSocket, Sequence[Datagram]]] = deque()
 
     def bind(self) -> None:
-        """Bind every socket. If one fails, none stays bound, and OSError has its address as ``filename``."""
+        """Bind all sockets. On failure, close them and raise OSError with the address as ``filename``."""
         try:
             for index in range(self._options.nodes):
                 self._members.append(_HostedNode(UdpSocket(self._place(index), UdpCounters())))
@@ -122,7 +127,7 @@ class DhtServer:
             self._close()
 
     async def _form(self, tasks: TaskGroup) -> None:
-        """Let the nodes join in order, each by random known nodes and by those nearest to its id."""
+        """Start the nodes; each bootstraps from earlier nodes, some random and some close to its id."""
         slots = anyio.CapacityLimiter(PARALLEL_JOINS)
         known: list[NodeInfo] = []
         async with anyio.create_task_group() as joins:
@@ -159,7 +164,11 @@ class DhtServer:
             self._timer_queue.set(self, self._late[0][0], self._send_late)
 
     def _place(self, index: int) -> SocketAddr:
-        """Return a node's bind address: the first as configured, others spread over many /24s if possible."""
+        """Return the bind address of node ``index``.
+
+        Node 0 uses the configured address. On loopback, the other nodes are spread over many /24 subnets if
+        possible.
+        """
         bind = self._options.bind
         if index == 0:
             return bind
@@ -198,8 +207,8 @@ class _HostedNode:
             task_status.started()
 
     async def join(self, contacts: int, slots: anyio.CapacityLimiter) -> None:
-        """Wait until ``contacts`` nodes have answered, then free the slot."""
-        assert self._dht is not None  # noqa: S101 - run() comes first
+        """Wait until ``contacts`` nodes have responded, then release ``slots`` so the next node can join."""
+        assert self._dht is not None  # noqa: S101 - run() sets _dht before join() is called
         while sum(status.nodes_good for status in self._dht.status().values()) < contacts:
             self._heard = anyio.Event()
             await self._heard.wait()

@@ -1,6 +1,6 @@
-"""A small iroh relay for tests and communities of some hundred. Larger ones run n0's ``iroh-relay``.
+"""A small iroh relay for tests and up to a few hundred clients. Larger networks should run ``iroh-relay``.
 
-TLS is left to a reverse proxy. As at every iroh relay, a client can send to any endpoint whose id it knows,
+TLS is left to a reverse proxy. As with any iroh relay, a client can send to any endpoint whose id it knows,
 but it cannot read the traffic of others or send under another id.
 """
 
@@ -27,19 +27,22 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL_V2, SUBPROTOCOL_V3
 from kukuri_sidecar.wire.relay_url import canonical_relay_url
 
-MAX_QUEUE = 512  # datagrams for one client, as in iroh-relay; above it the oldest is dropped
-HANDSHAKE_S = 30.0  # the handshake timeout of iroh-relay
-SILENCE_S = 45.0  # clients ping every 15 s
-SPARE_CONNECTIONS = 64  # beyond the clients: for latency probes, and for clients that must be refused
-MAX_REQUEST_BYTES = 1_024  # requests have no body
+# At most this many datagrams are queued per client, as in iroh-relay; on overflow the oldest is dropped.
+MAX_QUEUE = 512
+HANDSHAKE_S = 30.0  # The handshake timeout is the same as in iroh-relay.
+SILENCE_S = 45.0  # A client that is silent this long is disconnected; live clients ping every 15 s.
+# Accept this many connections beyond the client limit, to answer latency probes and to send refusals.
+SPARE_CONNECTIONS = 64
+MAX_REQUEST_BYTES = 1_024  # The limit on HTTP request bodies is small, because valid requests have no body.
 MIN_BYTES_PER_S = MAX_FRAME_BYTES
 
 
 @dataclass(frozen=True, slots=True)
 class RelayOptions:
-    """``bytes_per_s`` limits what each client may send; 0: no limit.
+    """Options of ``serve relay``. ``bytes_per_s`` limits what each client may send; 0 disables the limit.
 
-    Version 3 needs our canonical ``urls``: the Host header could come from a relay that poses as its client.
+    ``urls`` are this relay's canonical URLs, which protocol version 3 needs to authenticate clients. The Host
+    header cannot be trusted instead: another relay could set it to impersonate one of its own clients.
     """
 
     bind: SocketAddr
@@ -74,7 +77,8 @@ class _ClientSocket:
     def __init__(self, websocket: WebSocket) -> None:
         self.websocket = websocket
         self.scope = anyio.CancelScope()
-        self._answers: list[bytes] = []  # bounded by the client's requests between two writes
+        # Holds the control replies (pongs, for example) to requests received since the last socket write.
+        self._answers: list[bytes] = []
         self._datagrams: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._is_last = False
         self._work = anyio.Event()
@@ -108,7 +112,8 @@ class RelayServer:
 
     def __init__(self, options: RelayOptions, rng: Rng) -> None:
         self._options = options
-        self._folders = {"/", *(urlsplit(url).path for url in options.urls)}  # a proxy may strip the path
+        # Serve "/" as well as the paths of our URLs, because a reverse proxy may strip the path prefix.
+        self._folders = {"/", *(urlsplit(url).path for url in options.urls)}
         self._protocols = [SUBPROTOCOL_V3] if options.urls else []
         if not options.requires_v3:
             self._protocols.append(SUBPROTOCOL_V2)
@@ -122,7 +127,7 @@ class RelayServer:
         )
 
     async def run(self, *, task_status: TaskStatus[SocketAddr]) -> None:
-        """Serve until cancelled; reports the address by ``started``. Raises OSError if it cannot be bound."""
+        """Serve until cancelled; pass the bound address to ``task_status``. Binding may raise OSError."""
         address = await self._server.bind()
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._server.run)
@@ -134,9 +139,9 @@ class RelayServer:
             return HttpReply(HTTPStatus.METHOD_NOT_ALLOWED)
         if folder + slash not in self._folders:
             return HttpReply(HTTPStatus.NOT_FOUND)
-        if name in ("ping", "healthz"):  # iroh measures latency with these
+        if name in ("ping", "healthz"):  # iroh clients request these paths to measure latency.
             return HttpReply(HTTPStatus.OK, headers={"access-control-allow-origin": "*"})
-        if name == "generate_204":  # iroh detects captive portals with this
+        if name == "generate_204":  # iroh clients request this path to detect captive portals.
             challenge = request.headers.get("x-iroh-challenge", "")
             answer = {"x-iroh-response": f"response {challenge}"} if challenge else {}
             return HttpReply(HTTPStatus.NO_CONTENT, headers=answer)
@@ -203,7 +208,9 @@ class RelayServer:
                     messages = await client.websocket.receive()
                 for message in messages:
                     self._perform(self._table.receive(client, message))
-                if bucket:  # as at iroh's relay, reading pauses after too much data: TCP slows the client
+                # Like iroh-relay, pause reading from a client over its rate limit, so that TCP backpressure
+                # slows it down.
+                if bucket:
                     size = sum(map(len, messages))
                     await anyio.sleep(bucket.charge(anyio.current_time(), size))
         except (WebSocketEnded, TimeoutError):

@@ -1,7 +1,7 @@
-"""HTTP interface of the pkarr relay: ``PUT`` and ``GET /<z-base-32 key>``, also below ``/pkarr`` for iroh.
+"""HTTP interface of the pkarr relay: ``PUT`` and ``GET /<z-base-32 key>``; iroh adds the prefix ``/pkarr``.
 
-Sources: the relay specification of the pkarr project; iroh-dns-server 1.4.1 src/http/pkarr.rs. As there, an
-older packet is answered with 204, and the newer one stays.
+Sources: the relay specification of the pkarr project; iroh-dns-server 1.4.1 src/http/pkarr.rs. Like
+iroh-dns-server, we answer the PUT of an outdated packet with 204 and keep the newer stored packet.
 """
 
 from __future__ import annotations
@@ -20,10 +20,12 @@ from kukuri_sidecar.wire.http_date import decode_http_date, encode_http_date
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload, parse_key
 
-MAX_HOSTS = 16_384  # addresses whose writes are counted
-DEFAULT_MAX_AGE_S = 300  # pkarr's DEFAULT_MINIMUM_TTL, for packets without records
-MOST_MAX_AGE_S = 86_400  # pkarr's DEFAULT_MAXIMUM_TTL
-MAX_DIGITS = 20  # of a 64-bit number; Python refuses to parse thousands of digits
+MAX_HOSTS = 16_384  # The PUT rate limiter tracks at most this many client IP addresses.
+# A packet without DNS records gets this Cache-Control max-age (pkarr's DEFAULT_MINIMUM_TTL).
+DEFAULT_MAX_AGE_S = 300
+MOST_MAX_AGE_S = 86_400  # The Cache-Control max-age never exceeds this (pkarr's DEFAULT_MAXIMUM_TTL).
+# A 64-bit If-Match timestamp has at most this many digits; int() would raise on thousands of digits.
+MAX_DIGITS = 20
 CORS = {"access-control-allow-origin": "*"}
 PREFLIGHT = {
     **CORS,
@@ -34,7 +36,7 @@ PREFLIGHT = {
 
 
 class PkarrRelay:
-    """Answers requests from a store. ``puts_per_s`` limits each client address; 0: no limit."""
+    """Serves HTTP requests from a packet store. ``puts_per_s`` is the limit per client IP; 0 disables it."""
 
     def __init__(self, store: PacketStore, puts_per_s: float) -> None:
         self._store = store
@@ -98,7 +100,10 @@ def _max_age_s(packet: SignedPacket) -> int:
 
 
 def _has_it(packet: SignedPacket, since: str | None) -> bool:
-    """Return whether the client has this packet; within the same second, ours may be newer."""
+    """Return whether ``packet`` is no newer than ``since``, the client's If-Modified-Since date.
+
+    HTTP dates have whole seconds, so a packet signed later within that second counts as modified.
+    """
     try:
         return since is not None and packet.timestamp_us <= decode_http_date(since) * 1_000_000
     except DecodeError:

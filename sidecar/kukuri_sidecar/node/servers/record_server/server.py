@@ -1,4 +1,4 @@
-"""Runs ``serve pkarr-relay`` and ``serve dns``: either server, or both with one store."""
+"""Implements ``serve pkarr-relay`` and ``serve dns``; when both servers run, they share a packet store."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ MAX_PUTS_PER_S = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class RecordServerOptions:
-    """``relay`` and ``dns`` are the addresses to listen on; None: not served."""
+    """Options of the pkarr relay and the DNS server.
+
+    ``relay`` and ``dns`` are their listen addresses; None disables that server.
+    """
 
     relay: SocketAddr | None
     dns: SocketAddr | None
@@ -47,7 +50,7 @@ def check_options(
     max_packets: int = MAX_PACKETS,
     puts_per_s: int = 0,
 ) -> RecordServerOptions:
-    """Validate the command line options. Raises InvalidConfig with the name of the wrong one."""
+    """Validate the command line options. Raises InvalidConfig, which names the invalid option."""
     for index, origin in enumerate(origins):
         if not is_origin(origin):
             raise InvalidConfig(f"origin: {origin}: a domain name expected", field="origin", index=index)
@@ -69,7 +72,7 @@ def check_options(
 
 @dataclass(frozen=True, slots=True)
 class Listening:
-    """The bound addresses."""
+    """The addresses that the pkarr relay and the DNS server listen on; None for a disabled server."""
 
     relay: SocketAddr | None
     dns: SocketAddr | None

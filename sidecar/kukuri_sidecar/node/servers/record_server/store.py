@@ -13,8 +13,9 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket
 
-MAX_PACKETS = 1_000_000  # pkarr-relay's default; about 700 MB
-KEPT_MS = 7 * 86_400_000  # as iroh-dns-server; a running endpoint publishes every few minutes
+MAX_PACKETS = 1_000_000  # This is pkarr-relay's default capacity; a full store takes about 700 MB.
+# Packets expire after a week, as in iroh-dns-server; a running endpoint republishes every few minutes.
+KEPT_MS = 7 * 86_400_000
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS packets (
@@ -34,7 +35,8 @@ class PacketStore:
         self._max_packets = max_packets
         self._lock = threading.Lock()
         self._db = sqlite3.connect(path or ":memory:", check_same_thread=False, isolation_level=None)
-        # A power failure may lose the last writes: their endpoints publish again within minutes.
+        # With these settings a power failure may lose the last writes. That is acceptable, because endpoints
+        # republish within minutes.
         self._db.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;" + _SCHEMA)
         self._count: int
         (self._count,) = self._db.execute("SELECT count(*) FROM packets").fetchone()

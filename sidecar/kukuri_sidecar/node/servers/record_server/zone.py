@@ -26,13 +26,15 @@ from kukuri_sidecar.wire.dns_query import (
 )
 from kukuri_sidecar.wire.pkarr import parse_key
 
-NO_TTL_S = 10  # of negative answers: a client that asks too early must find the endpoint soon
-MAX_HOSTS = 16_384  # addresses whose queries are counted
-ANSWERS_PER_S = 100.0  # to one address by UDP; a spoofed one receives at most 60 KB/s
+# Negative answers have this short TTL, so a client that queried before an endpoint published soon finds it.
+NO_TTL_S = 10
+MAX_HOSTS = 16_384  # The query rate limiter tracks at most this many client IP addresses.
+# This limit on UDP answers per IP address keeps the answers reflected at a spoofed address within 60 KB/s.
+ANSWERS_PER_S = 100.0
 
 
 class Zone:
-    """Answers queries for names below ``origins`` from a store."""
+    """Answers DNS queries for subdomains of ``origins`` from the stored packets."""
 
     def __init__(self, store: PacketStore, origins: Sequence[str]) -> None:
         """``origins`` are domain names, with or without a final dot."""
@@ -41,9 +43,10 @@ class Zone:
         self._askers = BucketPerKey(ANSWERS_PER_S, ANSWERS_PER_S, MAX_HOSTS)
 
     async def answer(self, data: bytes, host: str, by_udp: bool) -> bytes | None:
-        """Return the answer to a message, or None if it is no query.
+        """Return the response to a DNS message, or None if the message is not a valid query.
 
-        A client that exceeds the rate limit by UDP is sent to TCP, where its address cannot be spoofed.
+        A UDP client over the rate limit gets a truncated response. That makes it retry over TCP, where its
+        address cannot be spoofed.
         """
         try:
             question = decode_question(data)
@@ -58,11 +61,15 @@ class Zone:
         return encode_answer_to(question, records, rcode=rcode, zone=zone, zone_ttl_s=NO_TTL_S, by_udp=by_udp)
 
     async def _find(self, question: Question, zone: str) -> tuple[Rcode, list[TxtRecord]]:
-        """Return a name's records; a name with others below it exists even without records (RFC 8020)."""
+        """Return the response code and the TXT records for the queried name.
+
+        A name that has subdomains but no records of its own gets NOERROR, not NXDOMAIN (RFC 8020).
+        """
         if question.name == zone:
             return Rcode.NO_ERROR, []
         inner = question.name.removesuffix(f".{zone}")
-        if "\\" in inner:  # a dot inside a label: no endpoint has such names, and we could not encode them
+        # A backslash escapes a dot inside a label. No endpoint has such a name, and we could not encode it.
+        if "\\" in inner:
             return Rcode.NAME_ERROR, []
         try:
             key = parse_key(inner.rpartition(".")[2])
@@ -77,5 +84,6 @@ class Zone:
             return Rcode.NAME_ERROR, []
         if question.type not in (TYPE_TXT, ANY):
             return Rcode.NO_ERROR, []
-        found = [one for one in records if one.name == inner and one.strings]  # a TXT record cannot be empty
+        # Skip records without strings, because DNS does not allow an empty TXT record.
+        found = [one for one in records if one.name == inner and one.strings]
         return Rcode.NO_ERROR, [one._replace(name=question.name) for one in found]
