@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from typing import Any
 
 import anyio
@@ -13,7 +14,15 @@ import pytest
 from kukuri_sidecar.errors import InvalidConfig, RelayUnavailable
 from kukuri_sidecar.net.http import HttpClient
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
-from kukuri_sidecar.node.servers.relay_server import MIN_BYTES_PER_S, RelayOptions, RelayServer, check_options
+from kukuri_sidecar.node.servers.relay_server import (
+    MAX_QUEUE,
+    MIN_BYTES_PER_S,
+    RelayOptions,
+    RelayServer,
+    _ClientSocket,
+    check_options,
+)
+from kukuri_sidecar.proto.relay.server import SendToClient
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
@@ -163,3 +172,19 @@ async def test_no_common_version_is_status_426(options: dict[str, Any], protocol
 def test_version_3_needs_a_valid_url(urls: list[str]) -> None:
     with pytest.raises(InvalidConfig, match="url"):
         check_options(bind="127.0.0.1:0", max_clients=1, bytes_per_s=0, urls=urls, requires_v3=True)
+
+
+@pytest.mark.parametrize("count", [MAX_QUEUE - 1, MAX_QUEUE, MAX_QUEUE + 1])
+async def test_only_the_newest_pongs_wait_for_a_client_that_does_not_read(count: int) -> None:
+    written = []
+
+    async def send(messages):
+        written.extend(messages)
+
+    slow = _ClientSocket(SimpleNamespace(send=send))
+    pongs = [b"%d" % number for number in range(count)]
+    for pong in pongs:
+        slow.put(SendToClient(slow, pong, is_datagram=False))
+    slow.finish()
+    await slow.write()
+    assert written == pongs[-MAX_QUEUE:]

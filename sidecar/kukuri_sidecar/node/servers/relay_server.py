@@ -77,8 +77,8 @@ class _ClientSocket:
     def __init__(self, websocket: WebSocket) -> None:
         self.websocket = websocket
         self.scope = anyio.CancelScope()
-        # Holds the control replies (pongs, for example) to requests received since the last socket write.
-        self._answers: list[bytes] = []
+        # Control messages such as pongs have a queue of their own, so that datagrams cannot displace them.
+        self._answers: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._datagrams: deque[bytes] = deque(maxlen=MAX_QUEUE)
         self._is_last = False
         self._work = anyio.Event()
