@@ -98,6 +98,15 @@ class Home:
             self._daemon.wait()
             self._daemon = None
 
+    def restart(self, **settings: object) -> None:
+        """Lose all mappings and start again."""
+        self.stop()
+        for chain in ("miniupnpd", "prerouting_miniupnpd", "postrouting_miniupnpd"):
+            self._nft("flush", "chain", "inet", "filter", chain)
+        assert not self.ports()
+        self.log.write_text("")
+        self.start(**settings)
+
     def ports(self) -> dict[int, str]:
         """Return the open UDP ports of the router, and the destination of each."""
         listed = self._nft("-j", "list", "chain", "inet", "filter", "prerouting_miniupnpd")

@@ -44,7 +44,7 @@ async def router(answer: Callable[[str, str], str | int]) -> AsyncIterator[UpnpR
         tasks.cancel_scope.cancel()
 
 
-def taken(*ports: int) -> Callable[[str, str], str | int]:
+def taken(*ports: int, code: int = 718) -> Callable[[str, str], str | int]:
     """These ports are mapped to another host."""
 
     def answer(action: str, body: str) -> str | int:
@@ -52,13 +52,14 @@ def taken(*ports: int) -> Callable[[str, str], str | int]:
             return ADDRESS
         found = re.search("<NewExternalPort>([0-9]+)<", body)
         assert found
-        return 718 if int(found[1]) in ports else ""
+        return code if int(found[1]) in ports else ""
 
     return answer
 
 
-async def test_a_port_that_somebody_has_is_not_the_only_one() -> None:
-    async with router(taken(PORT)) as one:
+@pytest.mark.parametrize("code", [718, 729])
+async def test_a_port_that_somebody_has_is_not_the_only_one(code: int) -> None:
+    async with router(taken(PORT, code=code)) as one:
         assert await one.open(PORT, 600, PORT) == SocketAddr("45.9.9.1", PORT + 1)
 
 

@@ -133,3 +133,28 @@ def test_whatever_a_router_says(answers: list[bytes]) -> None:
             assert one.deadline() > now
     except LeaseEnded:
         assert one.external is None
+
+
+@pytest.mark.parametrize("layout", ["02 80 0000 00000000 {:08x}" + "00" * 12, "00 80 0000 {:08x} 2d090901"])
+@pytest.mark.parametrize(("epoch_s", "due"), [(0, 100), (101, 100), (102, 100), (103, LEASE_S / 2)])
+def test_a_mapping_older_than_the_announced_epoch_is_requested_at_once(
+    layout: str, epoch_s: int, due: int
+) -> None:
+    one = lease()
+    one.receive(answer(one.begin(0.0)[0]), 0.0)
+    data = bytes.fromhex(layout.format(epoch_s))
+    for size in range(len(data)):
+        one.announced(data[:size], 50.0)
+    one.announced(data, 100.0)
+    assert one.deadline() == due
+
+
+def test_repeated_announcements_do_not_make_us_flood_the_router() -> None:
+    one, asked_at = lease(), []
+    one.receive(answer(one.begin(0.0)[0]), 0.0)
+    for now in range(100, 110):
+        one.announced(HOST, now)
+        if now >= one.deadline():
+            asked_at.append(now)
+            one.receive(answer(one.on_deadline(now)[0]), now)
+    assert asked_at == [100, 100 + LEAST_PAUSE_S, 100 + 2 * LEAST_PAUSE_S]

@@ -19,7 +19,8 @@ HTTP_S = 3.0  # enough for a slow router
 MAX_PORTS = 3  # external ports to try while others are taken
 DESCRIPTION = "kukuri-sidecar"  # what the owner sees in the router's list
 
-_CONFLICT = "718"  # WANIPConnection:1 section 2.4.16; 725 means permanent mappings only, which we do not want
+# The port is taken: by another mapping (718), or by something other than UPnP (729, WANIPConnection:2).
+_CONFLICTS = ("718", "729")
 
 
 class RouterRefuses(Exception):
@@ -74,7 +75,7 @@ class UpnpRouter:
                     await _call(service, "AddPortMapping", self._mapping(port, outer, lease_s))
                 except RouterRefuses as exc:
                     refusal = exc
-                    if exc.code != _CONFLICT:
+                    if exc.code not in _CONFLICTS:
                         break
                 else:
                     self._services = (service,)

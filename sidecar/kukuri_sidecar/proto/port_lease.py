@@ -15,6 +15,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 TRIES_S = (0.25, 0.5, 1.0)  # RFC 6886 section 3.1 retries for two minutes; home routers answer in 10 ms
 LEAST_PAUSE_S = 4.0  # the minimum between two renewals (RFC 6887 section 11.2.1)
+EPOCH_SLACK_S = 2.0  # for rounding and delay (RFC 6886 section 3.6)
 ANY = SocketAddr("0.0.0.0", 0)  # noqa: S104 - whatever the router gives
 
 
@@ -39,7 +40,7 @@ class PortLease:
         self._host: str | None = None  # the router's public address, which NAT-PMP reports separately
         self._tries = 0
         self._due = inf
-        self._ends_at = -inf
+        self._granted_at = self._ends_at = self._restored_at = -inf
 
     def deadline(self) -> float:
         """Return when ``on_deadline`` must run."""
@@ -84,6 +85,18 @@ class PortLease:
             pass
         return []
 
+    def announced(self, data: bytes, now: float) -> None:
+        """Process a multicast of the router: the deadline comes at once if it has lost our mapping.
+
+        Its epoch is the age of its table of mappings, so a mapping that is older than that is gone.
+        """
+        epoch_s = (pcp if data[:1] == bytes([pcp.VERSION]) else nat_pmp).announced_epoch_s(data)
+        if epoch_s is None or epoch_s > now - self._granted_at + EPOCH_SLACK_S or self._tries:
+            return
+        if now >= self._restored_at:  # else a request is scheduled already
+            self._restored_at = max(now, self._restored_at + LEAST_PAUSE_S)
+        self._due = min(self._due, self._restored_at)
+
     def _ask(self, now: float) -> list[bytes]:
         self._due = now + TRIES_S[self._tries]
         self._tries += 1
@@ -113,7 +126,7 @@ class PortLease:
         if not (lifetime_s and external.port):
             self._refuse(0)
         self.external = external
-        self._ends_at = now + lifetime_s
+        self._granted_at, self._ends_at = now, now + lifetime_s
         self._tries = 0
         self._due = now + max(LEAST_PAUSE_S, min(lifetime_s, self._lease_s) / 2)
 

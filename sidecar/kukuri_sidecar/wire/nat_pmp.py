@@ -67,3 +67,11 @@ def decode_response(data: bytes) -> Response:
     if opcode == _MAP_UDP | _IS_RESPONSE and len(body) == _MAPPED.size:
         return NatPmpMapping(*_MAPPED.unpack(body))
     raise DecodeError("nat-pmp", 1, "opcode or size")
+
+
+def announced_epoch_s(data: bytes) -> int | None:
+    """Return the epoch of an address announcement (RFC 6886 section 3.2.1), None for any other datagram."""
+    if len(data) != _HEAD.size + 4:
+        return None
+    version, opcode, result, epoch_s = _HEAD.unpack_from(data)
+    return int(epoch_s) if (version, opcode, result) == (VERSION, _ADDRESS | _IS_RESPONSE, 0) else None

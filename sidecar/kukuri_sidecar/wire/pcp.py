@@ -12,7 +12,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 VERSION = 2
 NONCE_BYTES = 12
 MAX_BYTES = 1_100  # RFC 6887 section 7
-MAP = 1
+ANNOUNCE, MAP = 0, 1
 UDP = 17
 
 _IS_RESPONSE = 0x80
@@ -57,6 +57,14 @@ def decode_response(data: bytes) -> PcpMapping:
     host = ipaddress.IPv6Address(packed).ipv4_mapped
     external = SocketAddr(str(host), port) if host and int(host) and port else None
     return PcpMapping(result, lifetime_s, nonce, internal_port, external)
+
+
+def announced_epoch_s(data: bytes) -> int | None:
+    """Return the epoch of an ANNOUNCE (RFC 6887 section 14.1), None for any other datagram."""
+    if len(data) < _RESPONSE.size:
+        return None
+    version, opcode, _, result, _, epoch_s, _ = _RESPONSE.unpack_from(data)
+    return int(epoch_s) if (version, opcode, result) == (VERSION, ANNOUNCE | _IS_RESPONSE, 0) else None
 
 
 def _packed(host: str) -> bytes:

@@ -2,7 +2,7 @@
 
 Leases are short and renewed at half their lifetime. They are released at shutdown and expire after a kill.
 Without a router nothing is sent; a router that supports none of the protocols gets half a dozen datagrams
-every half hour.
+every half hour. A router that announces its restart (PCP, NAT-PMP) is asked again at once.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from __future__ import annotations
 import ipaddress
 import logging
 import socket
+import sys
+from collections.abc import Callable
 from contextlib import suppress
 
 import anyio
@@ -25,6 +27,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 LEASE_S = 600  # a killed process leaves its port mapped for so long; leases of iroh last 2 h
 ROUTER_PORT = 5351  # RFC 6887 section 19.1, RFC 6886 section 3.1
+ANNOUNCEMENTS = ("224.0.0.1", 5350)  # RFC 6887 section 14.1.3, RFC 6886 section 3.2.1
 AGAIN_S = 10.0  # retry pause after the failure of a router that had mapped the port: it may be restarting
 REST_S = 1_800.0  # retry pause after a refusal or without a router; a network change ends it
 REMOVE_S = 0.5  # time to release a UPnP lease, because the whole process has to end within 1.5 s
@@ -42,6 +45,8 @@ class PortMapping(Service):
         self._rng = context.rng
         self._is_asking = self._is_stopping = False
         self._news = anyio.Event()
+        self._announced: Callable[[bytes, float], None] = lambda *_: None  # of the latest lease
+        self._waiting = anyio.CancelScope()  # the wait that an announcement of the router ends
 
     def configure(self, config: Config) -> None:
         """Switch the mapping on or off; the lease is released when it is off."""
@@ -74,6 +79,7 @@ class PortMapping(Service):
             async with anyio.create_task_group() as life:
                 if way:
                     life.start_soon(self._live, *way)
+                    life.start_soon(self._listen, *way[:2])
                 await self._news.wait()
                 life.cancel_scope.cancel()
             self._tell(None)
@@ -95,7 +101,32 @@ class PortMapping(Service):
             except Exception:  # the node works without the router
                 _log.exception("asking the router failed")
                 self._tell(None)
-            await anyio.sleep(AGAIN_S if was_open else REST_S)
+            self._waiting = anyio.CancelScope()
+            await anyio.sleep(AGAIN_S)  # outside the scope, so that announcements cannot make us ask faster
+            with self._waiting:
+                await anyio.sleep(0 if was_open else REST_S - AGAIN_S)
+
+    async def _listen(self, gateway: str, own: str) -> None:
+        """Pass on the router's announcements; without them a lost mapping returns with its next renewal."""
+        from kukuri_sidecar.wire.pcp import MAX_BYTES
+
+        group, port = ANNOUNCEMENTS
+        try:
+            with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+                udp.setblocking(False)
+                udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # other programs listen there too
+                udp.bind((own if sys.platform == "win32" else group, port))  # Windows cannot bind to a group
+                membership = socket.inet_aton(group) + socket.inet_aton(own)
+                udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
+                while True:
+                    await anyio.wait_readable(udp)
+                    with suppress(BlockingIOError):
+                        data, sender = udp.recvfrom(MAX_BYTES)
+                        if sender[0] == gateway:
+                            self._announced(data, anyio.current_time())
+                            self._waiting.cancel()
+        except OSError as exc:
+            _log.debug("cannot hear the router's announcements: %s", exc)
 
     async def _by_pcp(self, gateway: str, own: str, port: int) -> bool:
         """Map the port until the router is silent or refuses; return whether it was ever mapped."""
@@ -103,6 +134,7 @@ class PortMapping(Service):
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 
         lease, was_open = PortLease(own, port, LEASE_S, self._rng), False
+        self._announced = lease.announced
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             udp.setblocking(False)
             try:
@@ -111,11 +143,11 @@ class PortMapping(Service):
                 while True:
                     for request in requests:
                         udp.send(request)
-                    with anyio.CancelScope(deadline=whole_ms(lease.deadline())) as waiting:
+                    with anyio.CancelScope(deadline=whole_ms(lease.deadline())) as self._waiting:
                         await anyio.wait_readable(udp)
                     now = anyio.current_time()
-                    if waiting.cancelled_caught:
-                        requests = lease.on_deadline(now)
+                    if self._waiting.cancelled_caught:
+                        requests = lease.on_deadline(now) if now >= lease.deadline() else []
                     else:
                         requests = lease.receive(udp.recv(MAX_BYTES + 1), now)
                     was_open = was_open or lease.external is not None
