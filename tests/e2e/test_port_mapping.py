@@ -12,8 +12,9 @@ from e2e.hosts import ended, until
 from kukuri_sidecar.node.reachability.port_mapping import ROUTER_PORT
 from kukuri_sidecar.proto.port_lease import PortLease
 from kukuri_sidecar.wire.addr import SocketAddr
-from lab.router import HOME, LAN, WAN, Home, home, needs_router
+from lab.router import HOME, LAN, WAN, WORLD, Home, home, needs_router
 from lab.wire import inside
+from peers.dht_server import dht_server
 from peers.sidecar import Sidecar, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.net, needs_router]
@@ -60,6 +61,36 @@ async def test_pcp_opens_a_port_as_long_as_it_is_wanted() -> None:
             await opened(one)
             assert net.ports()
         await closed(net)
+
+
+async def test_the_port_is_open_again_after_a_restart_of_the_router() -> None:
+    """The next renewal would come after five minutes."""
+    settings = {**BY_PCP, "max_lifetime": 600}
+    with home(**settings) as net:
+        async with node(prefix=net.inside.prefix, config={**OPEN, "relay": {"urls": []}}) as one:
+            await opened(one)
+            before = net.ports()
+            net.restart(**settings)
+
+            async def is_back() -> bool:
+                return net.ports() == before
+
+            await until(is_back, "restored port", PATIENCE_S)
+
+
+async def test_the_mapped_port_is_announced() -> None:
+    """This router gives our datagrams to the DHT a random port."""
+    with home(**{**BY_PCP, "max_lifetime": 600}) as net:
+        async with dht_server("--bind", f"{WORLD}:6881", prefix=net.outside.prefix) as dht:
+            config = {**dht.config, **OPEN, "relay": {"urls": []}}
+            async with (
+                node(prefix=net.inside.prefix, config=config) as one,
+                node(prefix=net.outside.prefix, config=config) as two,
+            ):
+                address = await opened(one)
+                for each in (one, two):
+                    await each.call("topic.join", topic="mapped")
+                await two.wait("discovery.peer_found", source="rendezvous", addresses=[address])
 
 
 async def test_after_a_kill_the_port_closes_with_its_lease() -> None:

@@ -1,15 +1,19 @@
 """Address translation of a router with one host behind it, for the NAT types of RFC 4787.
 
-UDP and TCP over IPv4; other packets are dropped. Mappings do not expire.
+UDP and TCP over IPv4; other packets are dropped. Mappings do not expire, but a destination that has never
+answered is let in only for 30 s after the last packet to it.
 """
 
 import random
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
+from math import inf
 
 KINDS = ("none", "home", "symmetric", "cone")
 TCP, UDP = 6, 17
 CHECKSUM = {TCP: 16, UDP: 6}  # offset in each header
 FIRST_PORT, PORTS = 1_024, 1 << 16
+UNANSWERED_S = 30.0  # Linux's nf_conntrack_udp_timeout
 
 
 def is_passable(one: str, other: str) -> bool:
@@ -24,16 +28,24 @@ class Nat:
     one port, and any host may send there. symmetric: another port for every destination address.
     """
 
-    def __init__(self, kind: str, inner: bytes, outer: bytes, rng: random.Random) -> None:
+    def __init__(
+        self,
+        kind: str,
+        inner: bytes,
+        outer: bytes,
+        rng: random.Random,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         assert kind in KINDS[1:]
         self._kind = kind
         self._inner, self._outer = inner, outer
         self._rng = rng
+        self._clock = clock
         self._ports: dict[
             tuple[int, bytes, bytes], int
         ] = {}  # by protocol, inner port and, if symmetric, destination
         self._owners: dict[tuple[int, int], bytes] = {}  # the inner port, by protocol and outer port
-        self._sent: set[tuple[int, int, bytes]] = set()  # protocol, outer port, and destination
+        self._open_until: dict[tuple[int, int, bytes], float] = {}  # by protocol, outer port and destination
 
     def out(self, packet: bytes) -> bytes | None:
         """Translate a packet from the host."""
@@ -48,7 +60,8 @@ class Nat:
                 port for port in self._wishes(inner_port) if (protocol, port) not in self._owners
             )
             self._owners[protocol, port] = inner_port
-        self._sent.add((protocol, port, target))
+        if self._open_until.get((protocol, port, target)) != inf:
+            self._open_until[protocol, port, target] = self._clock() + UNANSWERED_S
         return _rewritten(packet, 12, self._outer, start, port.to_bytes(2, "big"))
 
     def into(self, packet: bytes) -> bytes | None:
@@ -58,7 +71,10 @@ class Nat:
             return None
         port = int.from_bytes(packet[start + 2 : start + 4], "big")
         inner_port = self._owners.get((protocol, port))
-        is_answer = (protocol, port, packet[12:16] + packet[start : start + 2]) in self._sent
+        flow = (protocol, port, packet[12:16] + packet[start : start + 2])
+        is_answer = self._clock() < self._open_until.get(flow, -inf)
+        if is_answer:
+            self._open_until[flow] = inf
         if inner_port is None or not (is_answer or self._kind == "cone"):
             return None
         return _rewritten(packet, 16, self._inner, start + 2, inner_port)

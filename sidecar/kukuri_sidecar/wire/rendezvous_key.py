@@ -16,11 +16,28 @@ from kukuri_sidecar.wire.ids import Target, TopicId
 # A topic's infohash changes at this interval. That is well above the 30 minutes for which DHT nodes store
 # peers, yet short enough to hinder tracking.
 EPOCH_S = 6 * 3600
+EPOCH_OVERLAP_S = 3600.0  # this close to a change of epoch both keys are used, because clocks differ
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 
 def announce_key(topic_id: TopicId, secret: bytes | None, epoch: int) -> Target:
     """Return the infohash of ``epoch`` (Unix seconds // EPOCH_S)."""
-    proof = bytes(32) if secret is None else hashlib.sha512(secret).digest()[:32]
-    data = _CONTEXT + topic_id + proof + epoch.to_bytes(8, "big")
+    data = _CONTEXT + key_material(topic_id, secret, epoch)
     return Target(hashlib.sha1(data, usedforsecurity=False).digest())
+
+
+def key_material(topic_id: TopicId, secret: bytes | None, epoch: int) -> bytes:
+    """Return topic id, proof and epoch as they are hashed."""
+    proof = bytes(32) if secret is None else hashlib.sha512(secret).digest()[:32]
+    return topic_id + proof + epoch.to_bytes(8, "big")
+
+
+def epochs_at(unix_s: float) -> list[int]:
+    """Return the epochs that are in use at that time, the current one first."""
+    epoch = int(unix_s // EPOCH_S)
+    epochs = [epoch]
+    if epoch and unix_s - epoch * EPOCH_S < EPOCH_OVERLAP_S:
+        epochs.append(epoch - 1)
+    if (epoch + 1) * EPOCH_S - unix_s < EPOCH_OVERLAP_S:
+        epochs.append(epoch + 1)
+    return epochs

@@ -4,7 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.node.reachability.own_addresses import MAX_OWN_ADDRESSES, nat, online, own_addresses
+from kukuri_sidecar.node.reachability.own_addresses import (
+    MAX_OWN_ADDRESSES,
+    forwarded_addresses,
+    nat,
+    online,
+    own_addresses,
+)
 from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import SocketAddr
 
@@ -153,3 +159,11 @@ def test_online_needs_a_live_connection_beyond_the_local_network(
     interfaces: list[str], connected: list[str], verdict: Online
 ) -> None:
     assert online(interfaces, [SocketAddr(host, 5) for host in connected]) is verdict
+
+
+def test_only_ports_of_the_address_that_the_dht_sees_are_announced() -> None:
+    named, mapped = SocketAddr("45.9.9.7", 1), SocketAddr("45.9.9.1", 2)
+    assert forwarded_addresses([str(named)], mapped, []) == (named, mapped)
+    assert forwarded_addresses([str(named)], mapped, [SocketAddr(mapped.host, 3)]) == (mapped,)
+    assert forwarded_addresses([], mapped, [SocketAddr("2600::1", 3)]) == (mapped,)
+    assert forwarded_addresses([], SocketAddr("100.64.0.1", 2), []) == ()

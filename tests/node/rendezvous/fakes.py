@@ -22,6 +22,7 @@ from kukuri_sidecar.proto.dht.events import (
 from kukuri_sidecar.proto.dht.storage import PEER_S
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, Target, TopicId
+from sim.dht_service import SimDht
 
 LOOKUP_S = 0.6
 DIAL_S = 3.0
@@ -33,6 +34,7 @@ class Network:
 
     def __init__(self) -> None:
         self.is_reachable = True
+        self.items = SimDht()
         self.records: dict[Target, dict[SocketAddr, float]] = {}
 
     def holds(self, key: Target, address: SocketAddr) -> bool:
@@ -50,6 +52,10 @@ class FakeDht:
     @asynccontextmanager
     async def lookup(self, make: Callable[[LookupId], Command]) -> AsyncIterator[AsyncIterator[Finding]]:
         command = make(LookupId(1))
+        if not hasattr(command, "info_hash"):
+            async with self._network.items.lookup(make) as findings:
+                yield findings
+            return
         self.commands.append(command)
         self.running += 1
         try:

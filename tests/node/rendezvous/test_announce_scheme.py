@@ -39,12 +39,14 @@ class Member:
         self.address = address
         self.found: list[SocketAddr] = []
         self.neighbors = 0
+        self.forwarded: tuple[SocketAddr, ...] = ()
         self._ahead_s = clock_s - anyio.current_time()
         self._announce = AnnounceScheme(
             self.dht,  # type: ignore[arg-type]  # a stand-in with the one method that is used
             TOPIC,
             None,
             port=address.port,
+            forwarded=lambda: self.forwarded,
             neighbors=lambda: self.neighbors,
             rng=rng,
             wall_ms=lambda: round(self.clock_s * 1000),
@@ -179,3 +181,12 @@ async def test_it_yields_what_turns_up_again_and_again(rng: Random) -> None:
     assert a.found.count(B) >= 5
     assert b.found.count(A) >= 5
     assert any(isinstance(command, GetPeers) for command in a.dht.commands)
+
+
+async def test_a_port_that_opens_or_closes_is_announced_with_the_next_lookup(rng: Random) -> None:
+    member = Member(Network(), A, rng, clock_s=BORDER_S + 2 * HOUR_S)
+    states = [(), (SocketAddr(A.host, 5000),), ()]
+    async with running(member):
+        for member.forwarded in states:
+            await anyio.sleep(2 * EAGER_INTERVAL_S)
+    assert [announce.forwarded for announce in member.announces] == states

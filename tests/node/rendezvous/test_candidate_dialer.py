@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from itertools import pairwise
 
 import anyio
 import pytest
@@ -11,10 +12,12 @@ import pytest
 from kukuri_sidecar.events import Event, PeerFoundEvent
 from kukuri_sidecar.node.rendezvous.candidate_dialer import (
     ASK_AGAIN_S,
+    FIRST_REDIALS,
     MAX_PER_HOST,
     MAX_REMEMBERED,
     MAX_WAITING,
     PARALLEL_DIALS,
+    REDIALS_PER_HOST,
     Candidate,
     CandidateDialer,
 )
@@ -45,6 +48,7 @@ class Search:
         self.peers, self.topic = peers, FakeTopic()
         self.events: list[Event] = []
         self.taken = 0
+        self.timeouts: list[tuple[float, bool]] = []
         self._send, self._receive = anyio.create_memory_object_stream[Candidate](10_000)
         self.meet = CandidateDialer(
             TOPIC,
@@ -53,6 +57,8 @@ class Search:
             lambda: (OWN,),
             self.events.append,
             RendezvousCounters(),
+            is_isolated=lambda: not self.topic.neighbors,
+            unanswered=lambda is_new: self.timeouts.append((anyio.current_time(), is_new)),
         )
 
     def offer(self, candidates: Iterable[Candidate]) -> None:
@@ -84,17 +90,54 @@ async def test_whoever_answers_is_handed_to_the_topic() -> None:
         assert found.events == [PeerFoundEvent(None, "rendezvous", [str(PLACE)], [], TOPIC.hex(), None)]
 
 
-async def test_the_dead_are_asked_again_after_a_while_only() -> None:
+async def look_up(found: Search, addresses: list[SocketAddr], seconds: float, every_s: float = 9.0) -> None:
+    for _ in range(int(seconds / every_s)):
+        found.offer(addresses)
+        await anyio.sleep(every_s)
+
+
+@pytest.mark.parametrize("every_s", [7.2, 8.0, 9.0, 12.0, 14.0])
+async def test_a_newcomer_keeps_its_router_open_until_the_next_dial_of_a_lonely_member(
+    every_s: float,
+) -> None:
+    hole_s = 30.0 + DIAL_S
     async with search() as found:
-        for _ in range(20):
-            found.offer([PLACE])
-            await anyio.sleep(ASK_AGAIN_S / 20 - 0.1)
+        await look_up(found, [PLACE], 3600, every_s)
+    gaps = [later - at for (at, _), (later, _) in pairwise(found.timeouts)]
+    assert max(gaps[:FIRST_REDIALS]) < hole_s
+    assert max(gaps) < sum(gaps[:FIRST_REDIALS]) + hole_s
+    assert [is_new for _, is_new in found.timeouts] == [True] + [False] * len(gaps)
+
+
+async def test_with_a_neighbour_the_dead_are_left_alone_after_the_first_redials() -> None:
+    async with search() as found:
+        found.topic.neighbors.append(PEER)
+        await look_up(found, [PLACE], ASK_AGAIN_S)
+        assert (len(found.peers.dialled), len(found.events)) == (1 + FIRST_REDIALS, 1)
+        await look_up(found, [PLACE], ASK_AGAIN_S)
+        assert (len(found.peers.dialled), len(found.events)) == (2 + FIRST_REDIALS, 2)
+
+
+async def test_a_member_that_dialled_back_is_not_redialled() -> None:
+    async with search() as found:
+        await look_up(found, [PLACE], 10)
+        found.peers.connected[PLACE] = PEER
+        await look_up(found, [PLACE], 200)
         assert found.peers.dialled == [PLACE]
-        await anyio.sleep(3)
-        found.offer([PLACE])
-        await anyio.sleep(1)
-        assert found.peers.dialled == [PLACE, PLACE]
-        assert found.topic.members == []
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_so_many_redials_go_to_one_host(over: int) -> None:
+    addresses = ports("8.8.8.8", REDIALS_PER_HOST + over)
+    async with search() as found:
+        await look_up(found, addresses, 35, 1)
+        assert len(found.peers.dialled) - len(addresses) == REDIALS_PER_HOST + min(over, 0)
+
+
+async def test_a_third_party_gets_few_dials_however_often_it_is_announced() -> None:
+    async with search() as found:
+        await look_up(found, ports("8.8.8.8", 30), 12 * ASK_AGAIN_S)
+        assert len(found.peers.dialled) <= 12 * (MAX_PER_HOST + REDIALS_PER_HOST) + REDIALS_PER_HOST
 
 
 async def test_neither_ourselves_nor_a_neighbour_is_dialled() -> None:
@@ -163,6 +206,7 @@ async def test_places_are_forgotten_with_their_hosts() -> None:
             found.offer(places(MAX_WAITING, begin))
             await anyio.sleep((MAX_WAITING / PARALLEL_DIALS + 1) * DIAL_S)
         assert found.meet._per_host.total() == len(found.meet._asked)
+        assert len(found.meet._silent) == MAX_REMEMBERED
 
 
 @pytest.mark.parametrize("over", [-1, 0, 1])

@@ -11,7 +11,8 @@ import anyio
 import anyio.lowlevel
 import pytest
 
-from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.fields import Config, PublishConfig
+from kukuri_sidecar.node.discovery.provider import select
 from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
@@ -20,7 +21,6 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.dht.events import AnnouncePeer
 from kukuri_sidecar.wire.addr import SocketAddr
-from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId, Target
 from kukuri_sidecar.wire.keys import SecretKey
 from node.rendezvous.fakes import LOOKUP_S, TOPIC, FakeDht, FakePeers, FakeTopic, Network
@@ -36,21 +36,25 @@ ANNOUNCE, SECRET, NONE = Plan(("announce",)), Plan(("announce",), b"secret"), Pl
 class World:
     """The rendezvous of one node, in a network where another member has announced itself."""
 
-    def __init__(self, rng: Random, *, has_dht: bool = True) -> None:
+    def __init__(self, rng: Random, *, has_dht: bool = True, policy: str = "auto") -> None:
         self.network = Network()
+        self.relays: list[str] = []
         self.dht = FakeDht(self.network, OWN)
         self.peers, self.topic = FakePeers({OTHER: PEER}), FakeTopic()
         self.nearby = LocalNetworkRendezvous(SecretKey(bytes(32)).endpoint_id, self.peers, TimerQueue())  # type: ignore[arg-type]
         self.dht.is_on = has_dht
         context = NodeContext(
             SecretKey(bytes(32)),
-            Config(),
+            Config(publish=PublishConfig(dht=policy)),
             lambda _: None,
             rng,
             lambda: round(1e9 + anyio.current_time() * 1000),
         )
         local = SimpleNamespace(
-            addresses=lambda: (OWN,), port=lambda: OWN.port, data=lambda _: EndpointData()
+            addresses=lambda: (OWN,),
+            port=lambda: OWN.port,
+            forwarded=tuple,
+            data=lambda policy: select(policy, (), self.relays),
         )
         self.rendezvous = Rendezvous(context, local, self.dht, ProviderRegistry(), self.nearby, self.peers)
 
@@ -213,3 +217,16 @@ async def test_in_another_network_a_member_announces_itself_at_once(rng: Random)
         world.rendezvous.network_changed(NetworkChange.MOVED)
         await anyio.sleep(60)
         assert len(world.dht.commands) == before
+
+
+@pytest.mark.parametrize(("policy", "writes"), [("auto", 1), ("all", 1), ("direct", 0), ("none", 0)])
+async def test_our_id_is_listed_once_we_publish_a_relay(rng: Random, policy: str, writes: int) -> None:
+    world = World(rng, policy=policy)
+    async with world.running():
+        world.join()
+        await anyio.sleep(60)
+        assert world.network.items.puts == []
+        world.relays.append("https://relay.example/")
+        world.rendezvous.network_changed(NetworkChange.HOME_RELAY)
+        await anyio.sleep(2)
+        assert len(world.network.items.puts) == writes

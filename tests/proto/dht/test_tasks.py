@@ -266,6 +266,19 @@ def test_an_announcement_carries_both_forms_of_the_port() -> None:
     assert PeersTask(GetPeers(ID, HERE)).write(node()) is None
 
 
+@pytest.mark.parametrize(
+    ("host", "port", "is_implied"), [("8.8.8.8", 2, False), ("10.0.0.9", 1, False), ("2600::1", 4433, True)]
+)
+def test_a_forwarded_port_goes_to_nodes_of_its_family_and_scope(
+    host: str, port: int, is_implied: bool
+) -> None:
+    forwarded = (SocketAddr("10.0.0.1", 1), SocketAddr("45.9.9.1", 2), SocketAddr("45.9.9.1", 3))
+    asked = node()
+    asked.addr = SocketAddr(host, 6881)
+    write = PeersTask(AnnouncePeer(ID, HERE, 4433, forwarded=forwarded)).write(asked)
+    assert write == krpc.AnnouncePeerQuery(HERE, port, is_implied, b"token")
+
+
 def test_a_walk_reads_and_writes_nothing() -> None:
     task = WalkTask(HERE, krpc.Want.NODES6)
     assert task.question() == krpc.FindNodeQuery(HERE, krpc.Want.NODES6)

@@ -18,7 +18,7 @@ from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.provider import Policy, select
 from kukuri_sidecar.node.reachability.home_relay import HomeRelay
-from kukuri_sidecar.node.reachability.own_addresses import nat, online, own_addresses
+from kukuri_sidecar.node.reachability.own_addresses import forwarded_addresses, nat, online, own_addresses
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import EndpointAddr, HostPort, SocketAddr
@@ -97,6 +97,12 @@ class LocalEndpoint(Service):
     def addresses(self) -> tuple[SocketAddr, ...]:
         """Return the addresses at which we can be dialled without a relay."""
         return tuple(address for address, _ in self._addresses_with_sources())
+
+    def forwarded(self) -> tuple[SocketAddr, ...]:
+        """Return the addresses that a router forwards to us, by configuration or by a port mapping."""
+        return forwarded_addresses(
+            self._context.config.net.advertise, self.mapped, self._dht.public_addresses
+        )
 
     def port(self) -> int:
         """Return the port of the first socket; 0 when only relays are used."""

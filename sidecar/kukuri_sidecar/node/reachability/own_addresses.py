@@ -51,6 +51,20 @@ def own_addresses(
     return tuple(found.items())[:MAX_OWN_ADDRESSES]
 
 
+def forwarded_addresses(
+    advertised: Iterable[str], mapped: SocketAddr | None, seen_by_dht: Iterable[SocketAddr]
+) -> tuple[SocketAddr, ...]:
+    """Return the advertised and mapped addresses whose ports are worth announcing.
+
+    DHT nodes store the port with the IP address that they see, so the port of another IP address is useless.
+    """
+    if mapped and not _is_global(mapped.host):  # there is a second NAT beyond our router
+        mapped = None
+    seen = {address.is_ipv6: address.host for address in seen_by_dht}
+    named = (*map(SocketAddr.parse, advertised), mapped)
+    return tuple(one for one in named if one and seen.get(one.is_ipv6, one.host) == one.host)
+
+
 def nat(
     interfaces: Sequence[str], ports: Mapping[bool, int | None]
 ) -> Literal["none", "endpoint_independent", "address_dependent", "unknown"]:

@@ -19,7 +19,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers, LookupFinished, LookupId, PeersFound
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target, TopicId
-from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, announce_key
+from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
 ANNOUNCE_INTERVAL_S = 15 * 60.0  # DHT nodes forget an announce after 30 minutes
 # Pauses after a join. The first lookup is repeated at once, because only the later one of two simultaneous
@@ -28,7 +28,6 @@ FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
 EAGER_INTERVAL_S = 8.0  # between lookups while the topic has few neighbours
 CALM_INTERVAL_S = 45.0  # between later lookups: separated parts of a swarm must merge within a minute
 CALM_NEIGHBORS = 3
-EPOCH_OVERLAP_S = 3600.0  # this close to a change of epoch both keys are used, because clocks differ
 JITTER = 0.2
 
 
@@ -42,6 +41,7 @@ class AnnounceScheme:
         secret: bytes | None,
         *,
         port: int,
+        forwarded: Callable[[], tuple[SocketAddr, ...]],
         neighbors: Callable[[], int],
         rng: Rng,
         wall_ms: WallMs,
@@ -51,6 +51,7 @@ class AnnounceScheme:
         self._topic_id = topic_id
         self._secret = secret
         self._port = port
+        self._forwarded = forwarded
         self._neighbors = neighbors
         self._rng = rng
         self._wall_ms = wall_ms
@@ -60,7 +61,10 @@ class AnnounceScheme:
         """Announce and look up repeatedly; yield every address that is found, each time it is found."""
         announced: dict[Target, float] = {}
         first_pauses = iter(FIRST_PAUSES_S)
+        forwarded = self._forwarded()
         while True:
+            if forwarded != self._forwarded():  # the announced port is no longer the open one
+                forwarded, announced = self._forwarded(), {}
             now = anyio.current_time()
             keys = self._keys()
             async with AsyncExitStack() as stack:  # all keys at once: near a change of epoch there are two
@@ -90,18 +94,11 @@ class AnnounceScheme:
             await anyio.sleep(pause * (1 + JITTER * (self._rng.random() - 0.5)))
 
     def _announce(self, key: Target, lookup: LookupId) -> AnnouncePeer:
-        return AnnouncePeer(lookup, key, self._port)
+        return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
 
     def _keys(self) -> list[Target]:
         """Return the infohashes that are valid now, the current epoch's first."""
-        seconds = self._wall_ms() / 1000
-        epoch = int(seconds // EPOCH_S)
-        epochs = [epoch]
-        if seconds - epoch * EPOCH_S < EPOCH_OVERLAP_S:
-            epochs.append(epoch - 1)
-        if (epoch + 1) * EPOCH_S - seconds < EPOCH_OVERLAP_S:
-            epochs.append(epoch + 1)
-        return [announce_key(self._topic_id, self._secret, e) for e in epochs]
+        return [announce_key(self._topic_id, self._secret, e) for e in epochs_at(self._wall_ms() / 1000)]
 
 
 def _get(key: Target, lookup: LookupId) -> GetPeers:

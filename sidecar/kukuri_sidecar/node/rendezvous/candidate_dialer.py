@@ -2,20 +2,26 @@
 
 Endpoint ids are passed on as they are: the topic's join supervisor dials them at the addresses in the address
 book.
+
+Between two routers a dial succeeds only within about 30 s after the other side's dial, which opened its
+router. So a silent address is dialled again when a lookup returns it: at first often enough to keep our
+router open for 80 s, then once a minute while we have no neighbour, which falls into a newcomer's 80 s.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
+from math import inf
 from typing import Protocol, TypeAlias
 
 import anyio
 
-from kukuri_sidecar.errors import SidecarError
+from kukuri_sidecar.errors import DialTimeout, SidecarError
 from kukuri_sidecar.events import Emit, PeerFoundEvent
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.dht.subnets import is_local
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -24,10 +30,14 @@ Candidate: TypeAlias = SocketAddr | EndpointId
 """The address or the id of a possible member."""
 
 MAX_REMEMBERED = 512  # candidates per topic; a DHT answer may hold hundreds of false ones
-ASK_AGAIN_S = 300.0  # a candidate that did not help is not tried again earlier
+ASK_AGAIN_S = 300.0  # a candidate that did not help counts as a new one after this time
 MAX_PER_HOST = 8  # addresses at one public IP in that time: anyone may announce a third party's
 MAX_WAITING = 64  # further ones are dropped, and the next lookup finds them again
 PARALLEL_DIALS = 4  # per topic; the pool has a limit over all topics
+FIRST_REDIALS = 3
+FIRST_REDIAL_S = 15.0  # least pause before each of them; waiting for the next lookup adds up to 10 s
+LATER_REDIAL_S = 55.0
+REDIALS_PER_HOST = 6  # at once, and as many per ASK_AGAIN_S, however many of its ports are announced
 
 
 class CandidateListener(Protocol):
@@ -54,7 +64,13 @@ class CandidateDialer:
         own_addresses: Callable[[], tuple[SocketAddr, ...]],
         emit: Emit,
         counters: RendezvousCounters,
+        *,
+        is_isolated: Callable[[], bool],
+        unanswered: Callable[[bool], None],
     ) -> None:
+        """``unanswered`` is called after each dial that timed out, with True for an address's first."""
+        self._is_isolated = is_isolated
+        self._unanswered = unanswered
         self._topic_id = topic_id
         self._peers = peers
         self._topics = topics
@@ -64,15 +80,18 @@ class CandidateDialer:
         self._asked: dict[Candidate, float] = {}  # candidate -> when it may be tried again, ascending
         self._per_host: Counter[str] = Counter()  # of the addresses in ``_asked``
         self._waiting: dict[SocketAddr, None] = {}
+        self._silent: dict[SocketAddr, tuple[int, float]] = {}  # -> timeouts in a row, time of the last
+        self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
         self._dialling = 0
 
     async def run(self, candidates: AsyncIterator[Candidate]) -> None:
         """Try every useful candidate until cancelled; several sources may run at once."""
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
-                if not self._is_worth_a_try(candidate):
+                if self._is_worth_a_try(candidate):
+                    self._report(candidate)
+                elif isinstance(candidate, EndpointId) or not self._take_redial(candidate):
                     continue
-                self._report(candidate)
                 if isinstance(candidate, EndpointId):
                     self._meet(candidate)
                     continue
@@ -110,6 +129,20 @@ class CandidateDialer:
             self._per_host[candidate.host] += 1
         return True
 
+    def _take_redial(self, address: SocketAddr) -> bool:
+        """Return whether a silent address is due again, and count that. Redials never fill the queue."""
+        now = anyio.current_time()
+        timeouts, last_at = self._silent.get(address, (0, inf))
+        later_s = LATER_REDIAL_S if self._is_isolated() else inf
+        return (
+            now >= last_at + (FIRST_REDIAL_S if timeouts <= FIRST_REDIALS else later_s)
+            and len(self._waiting) < PARALLEL_DIALS
+            and address not in self._waiting
+            and address not in self._own_addresses()
+            and self._peers.peer_at(address) is None
+            and self._redials.of(address.host).take(now)
+        )
+
     def _can_be_dialled(self, candidate: Candidate) -> bool:
         """Return whether an address is within the limits and not our own. The pool dials ids."""
         if isinstance(candidate, EndpointId):
@@ -138,11 +171,18 @@ class CandidateDialer:
             self._dialling -= 1
 
     async def _dial(self, address: SocketAddr) -> None:
+        timeouts, _ = self._silent.pop(address, (0, inf))
         try:
             peer = await self._peers.meet(address)
+        except DialTimeout:  # the announce is stale, or a router is in the way
+            if len(self._silent) >= MAX_REMEMBERED:
+                del self._silent[next(iter(self._silent))]
+            self._silent[address] = timeouts + 1, anyio.current_time()
+            self._unanswered(not timeouts)
         except SidecarError:
-            return  # most announces in a public DHT are stale
-        self._meet(peer)
+            return
+        else:
+            self._meet(peer)
 
     def _meet(self, peer: EndpointId) -> None:
         self._counters.meetings += 1

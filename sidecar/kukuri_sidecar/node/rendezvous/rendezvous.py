@@ -10,7 +10,7 @@ import anyio
 from anyio.abc import TaskGroup, TaskStatus
 from anyio.lowlevel import checkpoint
 
-from kukuri_sidecar.node.config.fields import Scheme
+from kukuri_sidecar.node.config.fields import Config, Scheme
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.discovery.provider_source import ticket_of
 from kukuri_sidecar.node.peers.pool import PeerPool
@@ -21,6 +21,7 @@ from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateDialer
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
+from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
@@ -31,7 +32,8 @@ Candidates: TypeAlias = AsyncGenerator[SocketAddr, None] | AsyncGenerator[Endpoi
 
 
 OBSERVABLE: dict[Scheme, str] = {
-    "announce": "whoever knows a topic's name (and secret) finds our IP address in the DHT, for 30 min",
+    "announce": "whoever knows a topic's name (and secret) finds our IP address in the DHT, for 30 min; "
+    "if we publish a relay there, also our id, for up to 10 h",
     "tracker": "whoever knows a topic's name (and secret) finds our id and those of neighbours in the DHT",
     "provider": "the providers for rendezvous hear our topics and what publish.provider lets them know",
 }
@@ -58,7 +60,7 @@ class Rendezvous(Service):
         self._peers = peers
         self.counters = RendezvousCounters()
         self._tasks: TaskGroup | None = None
-        self._running: dict[TopicId, tuple[Plan, anyio.CancelScope]] = {}
+        self._running: dict[TopicId, tuple[Plan, anyio.CancelScope, Roster]] = {}
         self._wanted: dict[TopicId, TopicSearch] = {}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -109,11 +111,17 @@ class Rendezvous(Service):
         has_providers = bool(self._providers.names("rendezvous"))
         return {
             topic_id: tuple(one for one in self._usable(plan) if one != "provider" or has_providers)
-            for topic_id, (plan, _) in self._running.items()
+            for topic_id, (plan, _, _) in self._running.items()
         }
 
+    def configure(self, config: Config) -> None:
+        """List us in the rosters if ``publish.dht`` now allows it."""
+        self._wake_rosters()
+
     def network_changed(self, change: NetworkChange) -> None:
-        """Restart every search, which announces our new address at once."""
+        """Restart every search, which announces our new address at once; with a relay, list our id."""
+        if NetworkChange.HOME_RELAY in change:
+            self._wake_rosters()
         if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
             return
         self._nearby.network_changed()
@@ -121,6 +129,10 @@ class Rendezvous(Service):
             if running := self._running.pop(topic_id, None):
                 running[1].cancel()
             self._begin(search)
+
+    def _wake_rosters(self) -> None:
+        for _, _, roster in self._running.values():
+            roster.wake()
 
     def _own_ticket(self) -> str | None:
         return ticket_of(self._peers.own_id, self._local.data(self._context.config.publish.provider))
@@ -134,10 +146,19 @@ class Rendezvous(Service):
         """Start the search. It can be stopped from now on, even before its first step."""
         if self._tasks and self._usable(search.plan):
             scope = anyio.CancelScope()
-            self._running[search.topic_id] = search.plan, scope
-            self._tasks.start_soon(self._run_search, search, scope)
+            roster = Roster(
+                self._dht,
+                search,
+                self._context.secret.endpoint_id,
+                has_relay=lambda: bool(self._local.data(self._context.config.publish.dht).relay_urls),
+                rng=self._context.rng,
+                wall_ms=self._context.wall_ms,
+                counters=self.counters,
+            )
+            self._running[search.topic_id] = search.plan, scope, roster
+            self._tasks.start_soon(self._run_search, search, scope, roster)
 
-    async def _run_search(self, search: TopicSearch, scope: anyio.CancelScope) -> None:
+    async def _run_search(self, search: TopicSearch, scope: anyio.CancelScope, roster: Roster) -> None:
         meet = CandidateDialer(
             search.topic_id,
             self._peers,
@@ -145,12 +166,16 @@ class Rendezvous(Service):
             self._local.addresses,
             self._context.emit,
             self.counters,
+            is_isolated=lambda: not search.neighbors(),
+            unanswered=roster.unanswered,
         )
         with scope:
             await checkpoint()  # raises if the topic was left meanwhile
             async with anyio.create_task_group() as tasks:
                 for scheme in self._usable(search.plan):
                     tasks.start_soon(_run, meet, self._candidates(scheme, search))
+                    if scheme == "announce":
+                        tasks.start_soon(_run, meet, roster.meet())
 
     def _candidates(self, scheme: Scheme, search: TopicSearch) -> Candidates:
         if scheme == "provider":
@@ -180,6 +205,7 @@ class Rendezvous(Service):
             search.topic_id,
             search.plan.secret,
             port=self._local.port(),
+            forwarded=self._local.forwarded,
             neighbors=lambda: len(search.neighbors()),
             rng=self._context.rng,
             wall_ms=self._context.wall_ms,

@@ -133,6 +133,9 @@ class AnnouncePeer:
     info_hash: Target
     port: int
     implied_port: bool = True
+    forwarded: tuple[SocketAddr, ...] = ()
+    """Addresses that are forwarded to us. A node gets the port of the first one that has its own family and
+    scope (public or private), without ``implied_port``."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -254,4 +254,8 @@ class PeersTask:
         announce = self._announce
         if announce is None or candidate.token is None:
             return None
+        node = candidate.addr
+        for address in announce.forwarded:
+            if address.is_ipv6 == node.is_ipv6 and is_local(address.host) == is_local(node.host):
+                return krpc.AnnouncePeerQuery(self.target, address.port, False, candidate.token)
         return krpc.AnnouncePeerQuery(self.target, announce.port, announce.implied_port, candidate.token)

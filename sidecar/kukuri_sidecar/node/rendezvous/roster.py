@@ -1,0 +1,151 @@
+"""The part of the scheme ``announce`` that finds endpoint ids, for members whose addresses do not answer.
+
+A relay forwards by id, and an announce holds none. So a member with a relay adds its id to the topic's roster
+(``wire.roster``) in advance, and others read it after a dial has timed out. Nobody polls it.
+
+Of two simultaneous writes one is lost. Its writer then reads the id of the other, which is enough to meet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import suppress
+from math import inf
+
+import anyio
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.net.clock import WallMs, whole_ms
+from kukuri_sidecar.node.dht.dht import Dht
+from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
+from kukuri_sidecar.node.rendezvous.search import TopicSearch
+from kukuri_sidecar.proto.backoff import backoff
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.dht.events import GetMutable, ItemFound, LookupFinished, PutMutable
+from kukuri_sidecar.wire.hpke import KEY_BYTES
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.mutable_item import MAX_SEQ
+from kukuri_sidecar.wire.rendezvous_key import epochs_at
+from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, roster_keys
+
+RENEW_S = 1_800.0  # shorter than the overlap of epochs, so the next roster is written before it is needed
+RETRY_MIN_S = 1.0  # after a write that no node stored; the pause doubles up to RENEW_S
+# Pauses between reads without a neighbour. They outlast the 45 s in which a settled member notices us.
+REREAD_PAUSES_S = (3.0, 12.0, 45.0)
+STILL_SILENT_S = 300.0  # between later reads, while we have no neighbour and known addresses stay silent
+READS_PER_S, READS_BURST = 1 / 120, 8  # anyone can cause a read by announcing an address
+
+
+class Roster:
+    """Lists us in one topic's roster while ``has_relay``, and yields its members after ``unanswered``."""
+
+    def __init__(
+        self,
+        dht: Dht,
+        search: TopicSearch,
+        own_id: EndpointId,
+        *,
+        has_relay: Callable[[], bool],
+        rng: Rng,
+        wall_ms: WallMs,
+        counters: RendezvousCounters,
+    ) -> None:
+        self._dht = dht
+        self._search = search
+        self._own_id = own_id
+        self._has_relay = has_relay
+        self._rng = rng
+        self._wall_ms = wall_ms
+        self._counters = counters
+        self._reads = TokenBucket(READS_PER_S, READS_BURST)
+        self._pauses: Iterator[float] = iter(())
+        self._is_read_wanted = False
+        self._last_read_at = self._renew_at = -inf
+        self._reread_at = inf
+        self._failures = 0
+        self._news = anyio.Event()
+
+    def unanswered(self, is_new: bool) -> None:
+        """Handle a dial of an announced address that timed out; ``is_new``: for the first time."""
+        if is_new:
+            self._is_read_wanted = True
+            self._pauses = iter(REREAD_PAUSES_S)
+        else:
+            self._reread_at = min(self._reread_at, self._last_read_at + STILL_SILENT_S)
+        self.wake()
+
+    def wake(self) -> None:
+        """Check what is due; call this when ``has_relay`` may have changed."""
+        self._news.set()
+
+    async def meet(self) -> AsyncGenerator[EndpointId, None]:
+        """Read and write when due; yield the other members of each read that a silent address caused."""
+        while True:
+            now = anyio.current_time()
+            read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
+            if now < min(read_at, renew_at):
+                self._news = anyio.Event()
+                with anyio.CancelScope(deadline=whole_ms(min(read_at, renew_at))):
+                    await self._news.wait()
+                continue
+            if now >= read_at:
+                self._reads.take(now)
+                self._is_read_wanted, self._last_read_at = False, now
+                self._reread_at = now + next(self._pauses, inf)
+            stored = []
+            for epoch in epochs_at(self._wall_ms() / 1000):
+                keys = roster_keys(self._search.topic_id, self._search.plan.secret, epoch)
+                seq, members = await self._read(keys)
+                others = [member for member in members if member != self._own_id]
+                if now >= read_at:
+                    for member in others:
+                        yield member
+                leads_to_us = not {self._own_id, *self._search.neighbors()}.isdisjoint(members)
+                if self._has_relay() and (now >= renew_at or not leads_to_us):
+                    stored.append(seq is not None and await self._write(keys, seq, others))
+            if now >= renew_at:
+                self._failures = 0 if stored and all(stored) else self._failures + 1
+                self._renew_at = anyio.current_time() + self._renewal_pause_s()
+
+    def _read_at(self, now: float) -> float:
+        if self._is_read_wanted:
+            wanted_at = self._last_read_at + REREAD_PAUSES_S[0]
+        else:
+            wanted_at = inf if self._search.neighbors() else self._reread_at
+        return max(wanted_at, now + self._reads.wait_s(now))
+
+    def _renewal_pause_s(self) -> float:
+        if self._failures:
+            return backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RENEW_S)
+        return RENEW_S
+
+    async def _read(self, keys: RosterKeys) -> tuple[int | None, list[EndpointId]]:
+        """Return the newest roster's sequence number and members; no number when no node answered."""
+        self._counters.lookups += 1
+        newest, answers = None, 0
+        async with self._dht.lookup(lambda lookup: GetMutable(lookup, keys.owner.endpoint_id)) as findings:
+            async for finding in findings:
+                if isinstance(finding, LookupFinished):
+                    answers += finding.report.answers
+                elif isinstance(finding, ItemFound) and (not newest or finding.item.is_newer_than(newest)):
+                    newest = finding.item
+        if newest is None:
+            return 0 if answers else None, []
+        with suppress(DecodeError):  # anyone who knows the topic may write anything there
+            return newest.seq, members_in(keys, newest)
+        return newest.seq, []
+
+    async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
+        """Put our id before the others; return whether a node stored that."""
+        # The clock gives simultaneous writers different numbers, so that all nodes keep the same roster.
+        seq = min(max(last_seq + 1, self._wall_ms()), MAX_SEQ)
+        ephemeral = self._rng.getrandbits(8 * KEY_BYTES).to_bytes(KEY_BYTES, "big")
+        item = roster_item(keys, [self._own_id, *others], seq, ephemeral)
+        is_stored = False
+        async with self._dht.lookup(lambda lookup: PutMutable(lookup, item)) as findings:
+            async for finding in findings:
+                if isinstance(finding, LookupFinished) and finding.report.write:
+                    is_stored |= finding.report.write.stored > 0
+        self._counters.announces += is_stored
+        return is_stored

@@ -1,0 +1,56 @@
+"""A topic's roster: the endpoint ids of its latest members, in one BEP 44 item that all members may write.
+
+    seeds   SHA-512( "kukuri-sidecar/rendezvous/roster/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
+    value   up to 4 endpoint ids[32 each], the latest writer first, sealed as in ``hpke``
+
+The first half of ``seeds`` signs the item, and the value is sealed for the second. ``proof`` and ``epoch``
+are those of ``rendezvous_key``. The format is our own.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
+from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
+from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
+from kukuri_sidecar.wire.rendezvous_key import key_material
+
+MAX_MEMBERS = 4  # as many as one join attempt asks; each one that has left costs readers a search
+_CONTEXT = b"kukuri-sidecar/rendezvous/roster/1\x00"
+
+
+@dataclass(frozen=True, slots=True)
+class RosterKeys:
+    """``owner`` signs the item, and its value is sealed for ``seed``."""
+
+    owner: SecretKey
+    seed: bytes = field(repr=False)
+
+
+def roster_keys(topic_id: TopicId, secret: bytes | None, epoch: int) -> RosterKeys:
+    """Derive the keys of one epoch."""
+    seeds = hashlib.sha512(_CONTEXT + key_material(topic_id, secret, epoch)).digest()
+    return RosterKeys(SecretKey(seeds[:32]), seeds[32:])
+
+
+def roster_item(keys: RosterKeys, members: Sequence[EndpointId], seq: int, ephemeral: bytes) -> MutableItem:
+    """Return the item that lists the first ``MAX_MEMBERS``; ``ephemeral`` is 32 fresh secret bytes."""
+    sealed = hpke.seal(keys.seed, b"".join(members[:MAX_MEMBERS]), ephemeral)
+    return sign_item(keys.owner, bencode.Encoded(bencode.encode(sealed)), seq)
+
+
+def members_in(keys: RosterKeys, item: MutableItem) -> list[EndpointId]:
+    """Return the valid ones of the first ``MAX_MEMBERS`` ids. Raises DecodeError if it is no roster."""
+    sealed = bencode.decode(item.value)
+    if not isinstance(sealed, bytes):
+        raise DecodeError("roster", 0, "not a byte string")
+    data = hpke.open_sealed(keys.seed, sealed)[: MAX_MEMBERS * ID_BYTES]
+    if len(data) % ID_BYTES:
+        raise DecodeError("roster", len(data), "incomplete id")
+    ids = (EndpointId(data[start : start + ID_BYTES]) for start in range(0, len(data), ID_BYTES))
+    return [member for member in ids if is_valid_endpoint_id(member)]
