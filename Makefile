@@ -200,7 +200,7 @@ meet: $(BINARY) ## strangers of the frozen binary, and of the Rust crate, meet b
 	KUKURI_SIDECAR_BIN=$(CURDIR)/$(BINARY) $(PY) -m pytest -s -m "slow or not slow" -k "$(MEET)" \
 		tests/interop/test_rendezvous.py tests/interop/test_tracker.py
 
-nat: setup ## [ARGS="--only home cone"]: who reaches whom through which routers, sidecars and iroh's own nodes (root)
+nat: setup ## [ARGS="--only home cone --parts names"]: who meets whom through which routers, by name and by id, sidecars and iroh's own nodes (root)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat.py $(ARGS)

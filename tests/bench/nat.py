@@ -1,8 +1,9 @@
 """Hole punching through each pair of router types: success and time, beside iroh's own node. Linux, root.
 
-    make nat [ARGS="--only home symmetric"]
+    make nat [ARGS="--only home symmetric --parts names ids"]
 
-Rows dial, columns are dialled. A dialler knows the other's id and relay, but no address; only a relay and
+``by_name`` describes the parts ``names`` and ``apart``. The part ``ids``:
+rows dial, columns are dialled. A dialler knows the other's id and relay, but no address; only a relay and
 some DHT nodes have public addresses. Two more figures: the round trip time that a relay adds, and the delay
 that a dead relay adds to a direct dial.
 """
@@ -10,29 +11,26 @@ that a dead relay adds to a direct dial.
 from __future__ import annotations
 
 import argparse
-import json
 import os
-import subprocess
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, TypeAlias
 
 import anyio
+import by_name
 from rows import Row, median, quantile
 
 from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
+from lab.internet import NETWORK, dht_nodes
 from lab.nat import KINDS, is_passable
 from lab.net import Host, Lab, lab
 from peers.peer import PeerError, RustPeer, binary, running, rust_peer
 from peers.sidecar import BINARY, Json, Sidecar, node
 
-NETWORK = "11.201"  # public addresses: private ones from public sources would not be dialled
 RTT_S = 0.04
 LIMIT_S = 3.0  # longest time to a connection, direct or relayed
 PATIENCE_S = 5.0  # a path that is still relayed after this time counts as relayed
@@ -40,6 +38,7 @@ START_S = 20.0
 VOTERS = 8  # networks with DHT nodes; their responses tell each node its public address
 DEAD_RELAY = "http://11.201.250.1/"  # routed, but no host has this address
 DIALS = 20
+PARTS = ("names", "apart", "ids")
 
 
 @dataclass(frozen=True)
@@ -60,18 +59,6 @@ Meet: TypeAlias = Callable[[Any, str], Awaitable[Meeting]]
 
 
 # --- participants -------------------------------------------------------------------------------------------
-
-
-@contextmanager
-def voters(net: Lab) -> Iterator[list[str]]:
-    """Run DHT nodes in several networks; yields their bootstrap addresses."""
-    crowd = net.host(1 + VOTERS)
-    program = [sys.executable, str(Path(__file__).with_name("dht_crowd.py"))]
-    arguments = [NETWORK, crowd.number + 1, VOTERS, 2 * VOTERS, 0]
-    command, pipe = [*crowd.prefix, *program, *map(str, arguments)], subprocess.PIPE
-    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
-        assert process.stdout is not None
-        yield json.loads(process.stdout.readline())
 
 
 @asynccontextmanager
@@ -141,7 +128,7 @@ async def direct_dials(net: Lab, relayed: Found) -> Iterator[Row]:
     """Dial a public peer with and without a dead relay in its ticket and in our configuration."""
     times: dict[bool, list[float]] = {False: [], True: []}
     rtts_ms: list[float] = []
-    config: Json = {"net": {}, "enable_dht": False}
+    config: Json = {"net": {}, "enable_dht": False, "relay": {"urls": []}}
     dead = {**config, "relay": {"urls": [DEAD_RELAY]}}
     async with (
         node(prefix=net.host().prefix, config=config) as other,
@@ -204,7 +191,7 @@ def summary(who: str, found: Found) -> Iterator[Row]:
 
 async def measure(kinds: Sequence[str], has_rust: bool) -> None:
     rows: list[Row] = []
-    with lab(delay_s=RTT_S / 2, network=NETWORK) as net, voters(net) as bootstrap:
+    with lab(delay_s=RTT_S / 2, network=NETWORK) as net, dht_nodes(net, VOTERS, 2 * VOTERS) as bootstrap:
         host = net.host()
         server = [*host.prefix, str(binary("relay-server")), f"{host.address}:80", "--quic"]
         async with running(server) as relay:
@@ -238,8 +225,14 @@ def main() -> None:
     )
     parser.add_argument("--only", nargs="+", choices=KINDS, default=list(KINDS), help="these routers")
     parser.add_argument("--no-rust", action="store_true", help="leave iroh's own node out")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS, help="these measurements")
     arguments = parser.parse_args()
-    anyio.run(measure, arguments.only, not arguments.no_rust)
+    if "names" in arguments.parts:
+        print("", *anyio.run(by_name.names, arguments.only), sep="\n", flush=True)
+    if "apart" in arguments.parts:
+        print("", *anyio.run(by_name.apart), sep="\n", flush=True)
+    if "ids" in arguments.parts:
+        anyio.run(measure, arguments.only, not arguments.no_rust)
     print(f"\n! is not what the routers allow; load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
 
 
