@@ -3,7 +3,8 @@
     make nat ARGS="--parts names apart"
 
 ``names``: every pair of routers; the row joins first, the column right after it. ``apart``: two homes that
-start some time apart, and the DHT queries of a quiet topic. Each pair has its own hosts, processes and topic.
+start some time apart, a newcomer to a settled swarm, and the DHT queries of a quiet topic.
+Each pair has its own hosts, processes and topic.
 A time runs from the second ``initialize`` until each has the other's first message.
 """
 
@@ -11,10 +12,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from itertools import product
 from math import inf
+from statistics import fmean
 
 import anyio
 from rows import Row, quantile
@@ -32,6 +34,8 @@ DIRECT_S = 10.0  # for a direct path after them
 PARALLEL_PAIRS = 4
 GAPS_S = (240, 60, 35, 5)
 LIMIT_S = 10.0
+AWAY_S = 100
+SWARM = 5  # more than the roster lists
 SETTLE_S, QUIET_S = 60.0, 120.0
 VERSIONS = ("ours", "released")
 
@@ -44,7 +48,7 @@ class Outcome:
     path: str = ""
 
     def __str__(self) -> str:
-        return f"{self.path} {self.seconds:.1f} s" if self.path else f"not in {PATIENCE_S:.0f} s"
+        return f"{self.path} {self.seconds:.1f} s" if self.path else "not met"
 
 
 class Pairs:
@@ -56,7 +60,7 @@ class Pairs:
         self._starting = anyio.Lock()
 
     @asynccontextmanager
-    async def _start(self, version: str, router: str) -> AsyncIterator[Sidecar]:
+    async def start(self, version: str, router: str) -> AsyncIterator[Sidecar]:
         await self._starting.acquire()
         async with sidecar(line=self._lines[version], prefix=self._net.host(nat=router).prefix) as one:
             await one.call("events.subscribe", types=["node.changed"])
@@ -65,17 +69,30 @@ class Pairs:
 
     @asynccontextmanager
     async def meet(
-        self, versions: Sequence[str], routers: Sequence[str], config: Json, gap_s: float = 0.0
+        self,
+        versions: Sequence[str],
+        routers: Sequence[str],
+        config: Json,
+        gap_s: float = 0.0,
+        *,
+        returns: bool = False,
     ) -> AsyncIterator[tuple[Outcome, Sidecar, Sidecar]]:
-        """Let two sidecars meet; they run until the block ends."""
-        async with self._start(versions[0], routers[0]) as one, self._start(versions[1], routers[1]) as two:
+        """Let two sidecars meet; they run until the block ends.
+
+        ``returns``: the second was in the topic before, so the first has already dialled it in vain.
+        """
+        async with self.start(versions[0], routers[0]) as one, self.start(versions[1], routers[1]) as two:
             name = f"topic {one.process.pid}"
+            if returns:
+                left = await enter(two, config, name)
+                await anyio.sleep(LIMIT_S)
+                await two.call("topic.leave", topic_id=left)
             await enter(one, config, name)
             await anyio.sleep(gap_s)
             began = time.perf_counter()
             topic_id = await enter(two, config, name)
             outcome = Outcome(inf)
-            with anyio.move_on_after(PATIENCE_S):
+            with anyio.move_on_after(PATIENCE_S + gap_s * returns):
                 for each in (one, two):
                     await each.wait("topic.state", inf, state="joined")
                     await each.publish(topic_id, each.endpoint_id.encode())
@@ -90,7 +107,8 @@ class Pairs:
 
 
 async def enter(one: Sidecar, config: Json, name: str) -> str:
-    await one.initialize(config=config)
+    if not one.info:
+        await one.initialize(config=config)
     return str((await one.call("topic.join", topic=name))["topic_id"])
 
 
@@ -132,13 +150,29 @@ async def apart() -> list[Row]:
             name = f"homes {gap_s:3} s apart, {label}"
             rows.append(Row(name, str(outcome), f"<= {LIMIT_S:.0f} s", outcome.seconds <= LIMIT_S))
 
+    async def returning(label: str, version: str, config: Json) -> None:
+        async with pairs.meet((version,) * 2, ("home",) * 2, config, AWAY_S, returns=True) as (outcome, _, _):
+            rows.append(Row(f"a home returns, {label}", str(outcome)))
+
+    async def swarm() -> None:
+        async with AsyncExitStack() as stack:
+            for pause_s in [0.0] * SWARM + [QUIET_S]:
+                one = await stack.enter_async_context(pairs.start("ours", "symmetric"))
+                await anyio.sleep(pause_s)
+                began = time.perf_counter()
+                await enter(one, config, "swarm")
+            await one.wait("topic.state", PATIENCE_S, state="joined")
+            value = f"joined after {time.perf_counter() - began:.1f} s"
+            rows.append(Row(f"newcomer to {SWARM} settled, all symmetric", value))
+
     async def quiet(version: str, router: str) -> None:
         async with pairs.meet((version, version), ("home", router), config) as (_, *both):
             await anyio.sleep(SETTLE_S)
-            first = await mean_queries(both)
+            before = await dht_use(both)
             await anyio.sleep(QUIET_S)
-            rate = (await mean_queries(both) - first) * 60 / QUIET_S
-            value = f"{first:.0f} until settled, then {rate:.0f} a minute"
+            after = await dht_use(both)
+            queries, lookups = ((new - old) * 60 / QUIET_S for old, new in zip(before, after, strict=True))
+            value = f"{before[0]:.0f}, then {queries:.0f} a minute in {lookups:.1f} look-ups"
             rows.append(Row(f"DHT queries, home x {router}, {version}", value))
 
     async with internet(rtt_s=RTT_S, nodes=DHT_NODES) as (net, config), anyio.create_task_group() as tasks:
@@ -152,8 +186,13 @@ async def apart() -> list[Row]:
         tasks.start_soon(homes, "ours and released", VERSIONS, config, GAPS_S[1])
         for version in VERSIONS:
             tasks.start_soon(quiet, version, "symmetric")
+            tasks.start_soon(returning, version, version, config)
+        tasks.start_soon(returning, "ours without a relay", "ours", {**config, "relay": {"urls": []}})
+        tasks.start_soon(swarm)
     return sorted(rows, key=lambda row: row.name)
 
 
-async def mean_queries(nodes: Sequence[Sidecar]) -> float:
-    return float(sum([(await one.call("metrics.get"))["dht"]["queries"] for one in nodes]) / len(nodes))
+async def dht_use(nodes: Sequence[Sidecar]) -> tuple[float, float]:
+    """Return the mean numbers of all DHT queries and of the look-ups of rendezvous."""
+    metrics = [await one.call("metrics.get") for one in nodes]
+    return fmean(m["dht"]["queries"] for m in metrics), fmean(m["rendezvous"]["lookups"] for m in metrics)

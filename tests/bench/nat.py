@@ -14,7 +14,12 @@ import argparse
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+)
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
@@ -59,6 +64,11 @@ Meet: TypeAlias = Callable[[Any, str], Awaitable[Meeting]]
 
 
 # --- participants -------------------------------------------------------------------------------------------
+
+
+def voters(net: Lab) -> AbstractContextManager[list[str]]:
+    """Run the DHT nodes; yields their bootstrap addresses."""
+    return dht_nodes(net, VOTERS, 2 * VOTERS)
 
 
 @asynccontextmanager
@@ -191,7 +201,7 @@ def summary(who: str, found: Found) -> Iterator[Row]:
 
 async def measure(kinds: Sequence[str], has_rust: bool) -> None:
     rows: list[Row] = []
-    with lab(delay_s=RTT_S / 2, network=NETWORK) as net, dht_nodes(net, VOTERS, 2 * VOTERS) as bootstrap:
+    with lab(delay_s=RTT_S / 2, network=NETWORK) as net, voters(net) as bootstrap:
         host = net.host()
         server = [*host.prefix, str(binary("relay-server")), f"{host.address}:80", "--quic"]
         async with running(server) as relay:
