@@ -1119,7 +1119,7 @@ export interface RendezvousFigures {
 
 /** How members of a topic find each other without knowing a peer. */
 export interface RendezvousParams {
-  /** `announce`: members publish their IP addresses in the Mainline DHT. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration. Default: null. */
+  /** `announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration. Default: null. */
   schemes?: Array<"announce" | "provider" | "tracker"> | null;
   /** Find only members that use the same secret, in standard base64. null: everybody who knows the topic. Default: null. */
   secret_b64?: string | null;

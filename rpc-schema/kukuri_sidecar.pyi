@@ -1034,7 +1034,7 @@ class RendezvousFigures(TypedDict, total=False):
 class RendezvousParams(TypedDict, total=False):
     """How members of a topic find each other without knowing a peer."""
     schemes: list[Literal["announce", "provider", "tracker"]] | None
-    """`announce`: members publish their IP addresses in the Mainline DHT. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration."""
+    """`announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration."""
     secret_b64: str | None
     """Find only members that use the same secret, in standard base64. null: everybody who knows the topic."""
 

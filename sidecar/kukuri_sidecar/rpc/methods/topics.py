@@ -49,7 +49,8 @@ class RendezvousParams(Params):
     schemes: Annotated[
         Annotated[list[Scheme], Meta(max_length=3)] | None,
         Meta(
-            description="`announce`: members publish their IP addresses in the Mainline DHT. `tracker`: "
+            description="`announce`: members publish their IP addresses in the Mainline DHT, and their "
+            "endpoint ids while `publish.dht` publishes a relay for them. `tracker`: "
             "members publish their endpoint ids there, compatible with the Rust crate "
             "distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. "
             "[]: no search. null: the schemes of `rendezvous.schemes` in the configuration."
