@@ -14,19 +14,23 @@ from kukuri_sidecar.net.http import HttpClient
 from kukuri_sidecar.wire import upnp
 from kukuri_sidecar.wire.addr import SocketAddr
 
-SEARCH_S = 1.5  # the search asks for answers within 1 s
-HTTP_S = 3.0  # enough for a slow router
-MAX_PORTS = 3  # external ports to try while others are taken
-DESCRIPTION = "kukuri-sidecar"  # what the owner sees in the router's list
+# Timeout of the SSDP search, which asks devices to answer within 1 s.
+SEARCH_S = 1.5
+# Timeout of one HTTP request, long enough for a slow router.
+HTTP_S = 3.0
+# Number of consecutive external ports to try when the router reports a port conflict.
+MAX_PORTS = 3
+# Label of our mapping in the router's list of forwarded ports.
+DESCRIPTION = "kukuri-sidecar"
 
-# The port is taken: by another mapping (718), or by something other than UPnP (729, WANIPConnection:2).
+# UPnP error codes for a port in use: by another mapping (718), or outside UPnP (729, WANIPConnection:2).
 _CONFLICTS = ("718", "729")
 
 
 class RouterRefuses(Exception):
-    """The router refuses, or answers nonsense or nothing; ``code`` is its error code.
+    """The router refused a request, sent an invalid answer or did not answer.
 
-    Never leaves the driver.
+    ``code`` is the router's error code or a short reason. The port mapping service always catches this.
     """
 
     def __init__(self, code: str) -> None:
@@ -61,7 +65,7 @@ class UpnpRouter:
         return cls(services, own_host)
 
     async def open(self, port: int, lease_s: int, wanted_port: int) -> SocketAddr:
-        """Forward a UDP port to our ``port``, or renew that; return the external address.
+        """Create or renew a UDP port mapping to our ``port``; return the external address.
 
         Raises RouterRefuses.
         """

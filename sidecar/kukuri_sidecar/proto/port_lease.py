@@ -13,14 +13,17 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import nat_pmp, pcp
 from kukuri_sidecar.wire.addr import SocketAddr
 
-TRIES_S = (0.25, 0.5, 1.0)  # RFC 6886 section 3.1 retries for two minutes; home routers answer in 10 ms
+# Timeouts of the successive tries. RFC 6886 section 3.1 retries for two minutes, but home routers answer in
+# 10 ms.
+TRIES_S = (0.25, 0.5, 1.0)
 LEAST_PAUSE_S = 4.0  # the minimum between two renewals (RFC 6887 section 11.2.1)
-EPOCH_SLACK_S = 2.0  # for rounding and delay (RFC 6886 section 3.6)
-ANY = SocketAddr("0.0.0.0", 0)  # noqa: S104 - whatever the router gives
+# Tolerance for rounding and delay when comparing the router's epoch with our clock (RFC 6886 section 3.6).
+EPOCH_SLACK_S = 2.0
+ANY = SocketAddr("0.0.0.0", 0)  # noqa: S104 - lets the router choose the external address and port
 
 
 class LeaseEnded(Exception):
-    """The router refuses or does not answer. The driver must catch this."""
+    """The router refused the mapping or did not answer. Callers of ``PortLease`` must catch this."""
 
 
 class PortLease:
@@ -68,12 +71,14 @@ class PortLease:
             self.external = None
             raise LeaseEnded("silent")
         self._tries = 0
-        self._due = now + max(LEAST_PAUSE_S, (self._ends_at - now) / 2)  # the router may be restarting
+        # Try again before the mapping expires, because the router may only be restarting.
+        self._due = now + max(LEAST_PAUSE_S, (self._ends_at - now) / 2)
         return []
 
     def receive(self, data: bytes, now: float) -> list[bytes]:
         """Process a datagram from the router. Raises LeaseEnded if it refuses; ignores invalid datagrams."""
-        if self._is_pcp and data[:1] == bytes([nat_pmp.VERSION]):  # RFC 6887 appendix A: it has no PCP
+        # A NAT-PMP answer means that the router lacks PCP, so fall back (RFC 6887 appendix A).
+        if self._is_pcp and data[:1] == bytes([nat_pmp.VERSION]):
             self._is_pcp = False
             return self.begin(now)
         try:
@@ -86,14 +91,15 @@ class PortLease:
         return []
 
     def announced(self, data: bytes, now: float) -> None:
-        """Process a multicast of the router: the deadline comes at once if it has lost our mapping.
+        """Process a router's multicast announcement; renew early if the router has lost our mapping.
 
-        Its epoch is the age of its table of mappings, so a mapping that is older than that is gone.
+        The announced epoch is the age of the router's mapping table, so any older mapping is gone.
         """
         epoch_s = (pcp if data[:1] == bytes([pcp.VERSION]) else nat_pmp).announced_epoch_s(data)
         if epoch_s is None or epoch_s > now - self._granted_at + EPOCH_SLACK_S or self._tries:
             return
-        if now >= self._restored_at:  # else a request is scheduled already
+        # A ``_restored_at`` in the future means that the early renewal is already scheduled.
+        if now >= self._restored_at:
             self._restored_at = max(now, self._restored_at + LEAST_PAUSE_S)
         self._due = min(self._due, self._restored_at)
 

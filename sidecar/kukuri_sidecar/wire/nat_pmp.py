@@ -12,9 +12,12 @@ VERSION = 0
 ADDRESS_REQUEST = bytes([VERSION, 0])
 
 _ADDRESS, _MAP_UDP, _IS_RESPONSE = 0, 1, 0x80
-_REQUEST = struct.Struct("!BBHHHI")  # version, opcode, -, internal port, external port, lifetime
-_HEAD = struct.Struct("!BBHI")  # version, opcode, result, epoch
-_MAPPED = struct.Struct("!HHI")  # internal port, external port, lifetime
+# Mapping request fields: version, opcode, reserved, internal port, external port, lifetime.
+_REQUEST = struct.Struct("!BBHHHI")
+# Response header fields: version, opcode, result code, epoch.
+_HEAD = struct.Struct("!BBHI")
+# Mapping response fields after the header: internal port, external port, lifetime.
+_MAPPED = struct.Struct("!HHI")
 
 
 @dataclass(frozen=True, slots=True)

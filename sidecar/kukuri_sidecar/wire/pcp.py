@@ -11,13 +11,15 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 VERSION = 2
 NONCE_BYTES = 12
-MAX_BYTES = 1_100  # RFC 6887 section 7
+MAX_BYTES = 1_100  # maximum size of a PCP message (RFC 6887 section 7)
 ANNOUNCE, MAP = 0, 1
 UDP = 17
 
 _IS_RESPONSE = 0x80
-_REQUEST = struct.Struct("!BBHI16s")  # version, opcode, -, lifetime, our address
-_RESPONSE = struct.Struct("!BBBBII12s")  # version, opcode, -, result, lifetime, epoch, -
+# Request header fields: version, opcode, reserved, lifetime, client address.
+_REQUEST = struct.Struct("!BBHI16s")
+# Response header fields: version, opcode, reserved, result code, lifetime, epoch, reserved.
+_RESPONSE = struct.Struct("!BBBBII12s")
 _MAP = struct.Struct("!12sB3xHH16s")  # nonce, protocol, internal port, external port, external address
 
 

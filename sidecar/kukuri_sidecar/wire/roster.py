@@ -20,20 +20,22 @@ from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 from kukuri_sidecar.wire.rendezvous_key import key_material
 
-MAX_MEMBERS = 4  # as many as one join attempt asks; each one that has left costs readers a search
+# A roster lists only as many members as one join attempt contacts, because each stale entry costs every
+# reader an address lookup.
+MAX_MEMBERS = 4
 _CONTEXT = b"kukuri-sidecar/rendezvous/roster/1\x00"
 
 
 @dataclass(frozen=True, slots=True)
 class RosterKeys:
-    """``owner`` signs the item, and its value is sealed for ``seed``."""
+    """A roster's keys: ``owner`` signs the DHT item; its value is encrypted to the key made from ``seed``."""
 
     owner: SecretKey
     seed: bytes = field(repr=False)
 
 
 def roster_keys(topic_id: TopicId, secret: bytes | None, epoch: int) -> RosterKeys:
-    """Derive the keys of one epoch."""
+    """Derive the keys of a topic's roster for one key rotation period (``epoch``)."""
     seeds = hashlib.sha512(_CONTEXT + key_material(topic_id, secret, epoch)).digest()
     return RosterKeys(SecretKey(seeds[:32]), seeds[32:])
 
@@ -45,7 +47,7 @@ def roster_item(keys: RosterKeys, members: Sequence[EndpointId], seq: int, ephem
 
 
 def members_in(keys: RosterKeys, item: MutableItem) -> list[EndpointId]:
-    """Return the valid ones of the first ``MAX_MEMBERS`` ids. Raises DecodeError if it is no roster."""
+    """Decrypt a roster; return its first ``MAX_MEMBERS`` ids, skipping invalid ids. Raises DecodeError."""
     sealed = bencode.decode(item.value)
     if not isinstance(sealed, bytes):
         raise DecodeError("roster", 0, "not a byte string")

@@ -26,14 +26,17 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, is_valid_endpoi
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
 SLOT_S = 60
-SEQ = MAX_SEQ  # of every record (record.rs ``next_seq_num``)
-MAX_RECORD_PEERS = 5  # lib.rs: "part of the on-wire format"
+# Every record has the highest BEP 44 sequence number, as in the Rust crate (record.rs ``next_seq_num``).
+SEQ = MAX_SEQ
+# Number of peer ids in a record, fixed by the Rust crate's wire format (lib.rs).
+MAX_RECORD_PEERS = 5
 MAX_MESSAGE_HASHES = 5
 CONTENT_BYTES = ID_BYTES * (MAX_RECORD_PEERS + MAX_MESSAGE_HASHES)
 
 SEAL_RANDOM_BYTES = 3 * hpke.KEY_BYTES
 
-_HEAD = struct.Struct("<32sQ32s")  # topic, minute, publisher
+# Record header fields: topic id, Unix minute, publisher's endpoint id.
+_HEAD = struct.Struct("<32sQ32s")
 _LENGTH = struct.Struct("<I")
 _KEY_BYTES = hpke.KEY_BYTES + hpke.OVERHEAD_BYTES
 _NOBODY = bytes(ID_BYTES)
@@ -41,12 +44,12 @@ _NOBODY = bytes(ID_BYTES)
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """The keys of one slot."""
+    """The keys that sign and encrypt one topic's DHT records during one Unix minute."""
 
     topic_id: TopicId
     minute: int
     owner: SecretKey
-    """Signs the DHT item. Everybody who knows the topic can derive it."""
+    """The key that signs the DHT item. Everybody who knows the topic can derive this key."""
     salt: bytes
     seed: bytes = field(repr=False)
     """Seed of the Ed25519 key that records are encrypted for; derived from the topic's secret."""
@@ -61,7 +64,7 @@ class TrackerRecord(NamedTuple):
 
 
 def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
-    """Derive the keys of a slot. ``minute`` is Unix seconds // 60; no secret counts as an empty one.
+    """Derive a topic's keys for one minute (Unix seconds // 60). A ``secret`` of None is treated as empty.
 
     The minute is little-endian in some keys and big-endian in others, as in the crate.
     """
@@ -121,7 +124,7 @@ def seal_record(slot: Slot, record: bytes, randomness: bytes) -> bytes:
 
 
 def open_record(slot: Slot, sealed: bytes) -> bytes:
-    """Decrypt the result of ``seal_record``. Raises DecodeError("tracker_record") for another slot's."""
+    """Reverse ``seal_record``. Raises DecodeError("tracker_record") if the slot's key cannot decrypt it."""
     if len(sealed) > MAX_VALUE_BYTES:
         raise _bad(MAX_VALUE_BYTES, "longer than a DHT item")
     if len(sealed) < _LENGTH.size + _KEY_BYTES:

@@ -16,9 +16,12 @@ from kukuri_sidecar.errors import DecodeError
 
 GROUP = ("239.255.255.250", 1900)
 GATEWAYS = tuple(f"urn:schemas-upnp-org:device:InternetGatewayDevice:{version}" for version in (1, 2))
-MAX_ANSWER_BYTES = 2_048  # our limit for an answer to a search; real ones have 300 to 500
-MAX_DOCUMENT_BYTES = 65_536  # our limit; real descriptions have 3 to 20 KB
-MAX_SERVICES = 4  # our limit for one router; real ones have one or two
+# Our size limit for an SSDP response; real responses have 300 to 500 bytes.
+MAX_ANSWER_BYTES = 2_048
+# Our size limit for an XML document; real device descriptions have 3 to 20 KB.
+MAX_DOCUMENT_BYTES = 65_536
+# Our limit on port mapping services per router; real routers have one or two.
+MAX_SERVICES = 4
 
 _CONNECTION = re.compile(r"urn:schemas-upnp-org:service:WAN(IP|PPP)Connection:[12]")
 _TAG = re.compile(r"<([^<>]*)>([^<]*)")
@@ -47,7 +50,7 @@ def encode_search(target: str) -> bytes:
 
 
 def decode_search_answer(data: bytes, sender: str) -> str:
-    """Return the URL of the device's description. Raises DecodeError("ssdp") if it is not at ``sender``."""
+    """Return the device description's URL. Raises DecodeError("ssdp") unless its host is ``sender``."""
     if len(data) > MAX_ANSWER_BYTES:
         raise DecodeError("ssdp", MAX_ANSWER_BYTES, "size")
     first, *lines = data.decode("latin-1").split("\r\n")

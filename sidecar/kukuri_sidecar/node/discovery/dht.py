@@ -39,7 +39,7 @@ BOOTSTRAP_PAUSE_S = 0.25
 
 
 class DhtRecords:
-    """Endpoint record source and sink on the DHT. An unchanged record is stored again byte for byte."""
+    """Resolves and publishes endpoint records on the DHT. Unchanged data is republished, not re-signed."""
 
     def __init__(
         self,
@@ -62,11 +62,11 @@ class DhtRecords:
 
     @property
     def name(self) -> str:
-        """Name of the source and sink."""
+        """Name of this discovery provider in the API."""
         return "dht"
 
     def disclosure(self) -> Disclosure:
-        """Describe the record only: the DHT service reports our IP address and our lookups."""
+        """Describe what our record reveals. The DHT service itself describes what DHT traffic reveals."""
         return Disclosure(
             observable=None,
             visible_to="anyone who knows the endpoint id, and the storing DHT nodes",
@@ -135,7 +135,7 @@ class DhtRecords:
         return self._record[1]
 
     def _read(self, item: MutableItem) -> Discovered | None:
-        """Decode a signed item; None if it is no endpoint record or an outdated one."""
+        """Decode a signed DHT item; return None if it is outdated or not an endpoint record."""
         try:
             data = parse_packet(packet_from_item(item))
         except DecodeError:

@@ -14,12 +14,15 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_ADDRESSES = 8  # per endpoint and source: one forged record must not fill a dial
-MAX_RELAYS = 2  # per endpoint and source, for the same reason
+# Addresses accepted per endpoint from one source, so that a forged record cannot crowd out real addresses.
+MAX_ADDRESSES = 8
+# Relay URLs accepted per endpoint from one source, so that a forged record cannot crowd out real relays.
+MAX_RELAYS = 2
 
 Policy = Literal["auto", "none", "relay", "direct", "all"]
 
-_SHARED = ipaddress.IPv4Network("100.64.0.0/10")  # RFC 6598; overlay networks use all of it as one network
+# The shared address space of RFC 6598 counts as one network, because overlay networks use it that way.
+_SHARED = ipaddress.IPv4Network("100.64.0.0/10")
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,11 +45,11 @@ class Disclosure:
     observable: str | None
     """Who learns what when we look up an endpoint."""
     visible_to: str = "anyone"
-    """Who can read the record that we publish there."""
+    """Who can read the record that we publish through this provider."""
     kept_s: float | None = None
     """How long the record is kept after its last publication; None: unknown."""
     said: EndpointData | None = None
-    """Content of the record, parsed from the signed bytes; None: exactly the data passed to ``publish``."""
+    """The record's content, parsed from the signed bytes; None if it equals the data given to ``publish``."""
 
 
 class DiscoveryProvider(Protocol):
@@ -58,7 +61,7 @@ class DiscoveryProvider(Protocol):
 
     @property
     def name(self) -> str:
-        """Name of the source and sink in the API, such as ``dht``."""
+        """Name of this discovery provider in the API, such as ``dht``."""
 
     def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
         """Yield addresses as they are found; each result replaces the previous one.
@@ -80,7 +83,7 @@ class Sink(Protocol):
         """Store our record once; return the number of places that hold it. Raises SidecarError.
 
         Empty data withdraws the earlier record and is passed only if there may be one.
-        ``publisher.Publisher`` decides when to publish again.
+        ``publisher.RecordPublisher`` decides when to publish again.
         """
 
 
@@ -112,7 +115,7 @@ def disclosure_of(provider: DiscoveryProvider | Sink) -> Disclosure:
 
 
 def select(policy: Policy, addresses: Iterable[SocketAddr], relay_urls: Iterable[str] = ()) -> EndpointData:
-    """Return what a record may contain; ``auto`` names only relays while one is in use, else addresses."""
+    """Return the data that ``policy`` lets us publish; ``auto`` means relays if any, otherwise addresses."""
     relays, direct = tuple(relay_urls), tuple(addresses)
     match policy:
         case "none":
@@ -150,7 +153,7 @@ def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> 
 
 
 def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple[str, ...]:
-    """Return the relays named by an unknown peer that we may contact: none in a private network of others."""
+    """Filter an untrusted peer's relay URLs: drop localhost and private IPs outside our own networks."""
     ours = {_network(address.host) for address in own}
 
     def is_good(url: str) -> bool:

@@ -1,4 +1,4 @@
-"""Publisher: keeps our record current in one sink, on change, on schedule and with retries."""
+"""Publishes our endpoint record to one sink, such as the DHT: on change, periodically and after failures."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ from kukuri_sidecar.wire.endpoint_info import EndpointData
 DEBOUNCE_MIN_S = 0.5  # addresses change in bursts: publish once, this long after the first change
 DEBOUNCE_MAX_S = 1.0
 JITTER = 0.1  # spreads the publications of nodes that started together
-RETRY_MIN_S = 1.0  # right after the start the DHT cannot be reached yet
+# The first retry comes soon, because publishing often fails only while the DHT is still bootstrapping.
+RETRY_MIN_S = 1.0
 RETRY_MAX_S = 600.0
 PUBLISH_TIMEOUT_S = 60.0  # a put on the public DHT takes 2 to 10 s
 
@@ -35,7 +36,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Publication:
-    """Result of one publication. ``error`` is an error kind; ``next_at_ms`` None: none is scheduled."""
+    """Result of one publication. ``error`` is an error kind; ``next_at_ms`` is None if no next one is due."""
 
     sink: str
     ok: bool
@@ -46,11 +47,12 @@ class Publication:
 
 @dataclass(frozen=True, slots=True)
 class Publishing:
-    """Policy and interval (seconds, ± 10 %) of one sink."""
+    """Which addresses to publish to one sink, and how often (seconds, ± 10 % jitter)."""
 
     policy: Policy
     interval_s: float
-    is_urgent: bool = False  # publish changes without a delay, as it costs one datagram
+    # If True, changes are published without debouncing; meant for sinks where that costs one datagram.
+    is_urgent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,14 +62,15 @@ class SinkDisclosure:
     sink: str
     policy: Policy
     effective: Policy
-    sent: EndpointData | None  # last data sent; None: nothing yet
+    # The data last sent to the sink; None before the first publication.
+    sent: EndpointData | None
     last_sent_ms: int | None
     visible_to: str
     kept_s: float | None
 
 
 class RecordPublisher:
-    """Schedule of one sink. ``own_data`` returns what a policy permits at the moment, possibly nothing."""
+    """Decides when to publish our record to one sink. ``own_data(policy)`` returns the data, maybe empty."""
 
     def __init__(
         self,
@@ -86,8 +89,10 @@ class RecordPublisher:
         self._rng = rng
         self._instants = instants
         self._published = EndpointData()  # data last passed to the sink, successfully or not
-        self._is_there = False  # the sink may hold a record of ours
-        self._sent: tuple[EndpointData, int] | None = None  # last data really sent, and when (Unix ms)
+        # True while the sink may hold a record of ours, which we would have to withdraw.
+        self._is_there = False
+        # The last data that went out to the network, and its send time in Unix milliseconds.
+        self._sent: tuple[EndpointData, int] | None = None
         self._failures = 0
         self._due = inf
         self._earlier = anyio.Event()
@@ -157,7 +162,7 @@ class RecordPublisher:
         self._asked.append(done)
         self._advance(anyio.current_time())
         await done.wait()
-        assert self._last is not None  # noqa: S101 - set before the event
+        assert self._last is not None  # noqa: S101 - ``run`` assigns ``_last`` before it sets ``done``
         return self._last
 
     def _advance(self, due: float) -> None:
@@ -185,14 +190,15 @@ class RecordPublisher:
             self._failures += 1
             most_s = min(RETRY_MAX_S, self._publishing.interval_s)
             pause = backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=most_s)
-        self._due = min(self._due, now + pause)  # a publication may have been requested meanwhile
+        # Keep an earlier due time if another publication was requested while this one ran.
+        self._due = min(self._due, now + pause)
         next_at_ms = self._instants.at_ms(self._due, now) if self._due < inf else None
         publication = Publication(self.name, not error, stored, error, next_at_ms)
         self._emit(PublishedEvent(cast("SinkName", self.name), publication.ok, error, publication.next_at_ms))
         return publication
 
     async def _tell(self, data: EndpointData) -> tuple[int, str | None]:
-        """Return how many places store ``data`` now, and the error kind if it failed."""
+        """Publish ``data``; return (number of stored copies, error kind or None)."""
         stored, error = await self._try_to_tell(data)
         if error not in NOTHING_SENT:
             now = anyio.current_time()

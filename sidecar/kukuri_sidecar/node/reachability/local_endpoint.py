@@ -33,8 +33,10 @@ class LocalEndpoint(Service):
     """Knows our current addresses and relay, and tells the services and the host when they change."""
 
     def __init__(self, context: NodeContext, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay) -> None:
-        self.mapped: SocketAddr | None = None  # set by ``PortMapping``
-        self.is_udp_blocked = False  # set by ``UdpMonitor``
+        # The external address that the router forwards to us; ``PortMapping`` sets it.
+        self.mapped: SocketAddr | None = None
+        # ``UdpMonitor`` sets this when the network appears to block UDP.
+        self.is_udp_blocked = False
         self._context = context
         self._own_id = context.secret.endpoint_id
         self._endpoint = endpoint
@@ -55,12 +57,12 @@ class LocalEndpoint(Service):
         self.check()
 
     def check(self, cause: SystemChange = SystemChange.ADDRESSES) -> None:
-        """Compare addresses and relay with the last call, and report what differs."""
+        """Notify the services and the host if our addresses or relay changed since the last call."""
         before, self._interfaces = self._interfaces, local_addresses()
         change = NetworkChange(0)
         if self._interfaces != before or cause is not SystemChange.ADDRESSES:
             change |= NetworkChange.MOVED
-            self.is_udp_blocked = False  # that was observed in the old network
+            self.is_udp_blocked = False  # the new network may allow UDP even if the old network blocked it
         if not set(before) <= set(self._interfaces):
             change |= NetworkChange.INTERFACE_LOST
         status = self.status()
@@ -90,7 +92,7 @@ class LocalEndpoint(Service):
         )
 
     def online(self) -> Online:
-        """Return how far our packets are known to get."""
+        """Return our observed connectivity: online, local network only, or offline."""
         connected = [connection.address for connection in self._endpoint.connections]
         return online(self._interfaces, connected, self._home.url)
 

@@ -12,7 +12,8 @@ from kukuri_sidecar.node.discovery.provider import allowed_relay_urls
 from kukuri_sidecar.node.states import Online
 from kukuri_sidecar.wire.addr import SocketAddr
 
-MAX_OWN_ADDRESSES = 8  # in records and peer data; more would only slow down peers that dial us
+# Maximum number of addresses that we advertise; more would only slow down peers that dial us.
+MAX_OWN_ADDRESSES = 8
 
 
 def own_addresses(
@@ -58,7 +59,8 @@ def forwarded_addresses(
 
     DHT nodes store the port with the IP address that they see, so the port of another IP address is useless.
     """
-    if mapped and not _is_global(mapped.host):  # there is a second NAT beyond our router
+    # A private mapped address means a second NAT beyond our router, so outside peers cannot reach it.
+    if mapped and not _is_global(mapped.host):
         mapped = None
     seen = {address.is_ipv6: address.host for address in seen_by_dht}
     named = (*map(SocketAddr.parse, advertised), mapped)
@@ -68,10 +70,10 @@ def forwarded_addresses(
 def nat(
     interfaces: Sequence[str], ports: Mapping[bool, int | None]
 ) -> Literal["none", "endpoint_independent", "address_dependent", "unknown"]:
-    """Return which kind of NAT we are behind, judged by IPv4 if we have it.
+    """Return which kind of NAT we are behind, judged by IPv4 if we have an IPv4 address.
 
-    ``ports`` maps the address family (is it IPv6?) to our port as DHT nodes see it, None when each sees
-    another one.
+    ``ports`` holds our external port as DHT nodes see it, under the key False for IPv4 and True for IPv6. The
+    value is None if different nodes see different ports.
     """
     v4 = [host for host in interfaces if ":" not in host]
     if any(ipaddress.ip_address(host).is_global for host in v4 or interfaces):
@@ -84,10 +86,10 @@ def nat(
 def online(
     interfaces: Sequence[str], connected: Iterable[SocketAddr | None], relay_url: str | None = None
 ) -> Online:
-    """Return how far our packets are known to get.
+    """Return our observed connectivity: online, local network only, or offline.
 
-    ``online`` needs a live connection beyond the local network, or a relay there that serves us. A connected
-    peer without an address is behind a relay and does not count.
+    ``online`` requires a connection to a public address or a public relay. Relayed peers, which are None in
+    ``connected``, do not count.
     """
     if relay_url and allowed_relay_urls([relay_url], ()):
         return Online.ONLINE
@@ -96,6 +98,7 @@ def online(
     return Online.LOCAL_ONLY if interfaces else Online.OFFLINE
 
 
-@lru_cache(128)  # called for each connected peer once a second, at 10 us each
+# Cached because the check takes 10 us and runs once a second for every connected peer.
+@lru_cache(128)
 def _is_global(host: str) -> bool:
     return ipaddress.ip_address(host).is_global

@@ -25,12 +25,18 @@ from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.addr import SocketAddr
 
-LEASE_S = 600  # a killed process leaves its port mapped for so long; leases of iroh last 2 h
-ROUTER_PORT = 5351  # RFC 6887 section 19.1, RFC 6886 section 3.1
-ANNOUNCEMENTS = ("224.0.0.1", 5350)  # RFC 6887 section 14.1.3, RFC 6886 section 3.2.1
-AGAIN_S = 10.0  # retry pause after the failure of a router that had mapped the port: it may be restarting
-REST_S = 1_800.0  # retry pause after a refusal or without a router; a network change ends it
-REMOVE_S = 0.5  # time to release a UPnP lease, because the whole process has to end within 1.5 s
+# Lease lifetime; short (iroh uses 2 h) because a killed process leaves its port mapped for this long.
+LEASE_S = 600
+# Routers serve PCP and NAT-PMP on this port (RFC 6887 section 19.1, RFC 6886 section 3.1).
+ROUTER_PORT = 5351
+# Routers announce a restart to this multicast address (RFC 6887 section 14.1.3, RFC 6886 section 3.2.1).
+ANNOUNCEMENTS = ("224.0.0.1", 5350)
+# Pause before retrying after a working mapping was lost; short, because the router may be restarting.
+AGAIN_S = 10.0
+# Pause before retrying when the router refused or never answered; a network change retries at once.
+REST_S = 1_800.0
+# Timeout for releasing a UPnP lease; short, because the process must shut down within 1.5 s.
+REMOVE_S = 0.5
 
 _log = logging.getLogger(__name__)
 
@@ -45,8 +51,10 @@ class PortMapping(Service):
         self._rng = context.rng
         self._is_asking = self._is_stopping = False
         self._news = anyio.Event()
-        self._announced: Callable[[bytes, float], None] = lambda *_: None  # of the latest lease
-        self._waiting = anyio.CancelScope()  # the wait that an announcement of the router ends
+        # Passes a router announcement to the most recent ``PortLease``; does nothing before the first lease.
+        self._announced: Callable[[bytes, float], None] = lambda *_: None
+        # Cancelled when a router announcement arrives, to wake the task that maintains the mapping.
+        self._waiting = anyio.CancelScope()
 
     def configure(self, config: Config) -> None:
         """Switch the mapping on or off; the lease is released when it is off."""
@@ -60,7 +68,7 @@ class PortMapping(Service):
             self._news.set()
 
     async def stop(self, deadline: float) -> None:
-        """Begin to release the port, which goes on while the other services stop."""
+        """Trigger the release of the port mapping, without waiting for it to finish."""
         self.is_on, self._is_stopping = False, True
         self._news.set()
 
@@ -85,12 +93,12 @@ class PortMapping(Service):
             self._tell(None)
 
     def _way(self) -> tuple[str, str, int] | None:
-        """Return the router, our address towards it and the port to map; None when there is no need."""
+        """Return (gateway IP, our LAN IP, UDP port to map); None if there is nothing to map."""
         ports = {address.host: address.port for address in self._endpoint.bound if not address.is_ipv6}
         if all(ipaddress.ip_address(host).is_loopback for host in ports):
             return None
         gateway, own = find_gateway() or ("", "")
-        port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - every address, ours included
+        port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - a wildcard socket also serves ``own``
         return (gateway, own, port) if port and own and not ipaddress.ip_address(own).is_global else None
 
     async def _live(self, gateway: str, own: str, port: int) -> None:
@@ -98,23 +106,25 @@ class PortMapping(Service):
             was_open = False
             try:
                 was_open = await self._by_pcp(gateway, own, port) or await self._by_upnp(gateway, own, port)
-            except Exception:  # the node works without the router
+            except Exception:  # port mapping is optional, so a failure must not stop the node
                 _log.exception("asking the router failed")
                 self._tell(None)
             self._waiting = anyio.CancelScope()
-            await anyio.sleep(AGAIN_S)  # outside the scope, so that announcements cannot make us ask faster
+            # Router announcements cannot interrupt this sleep, so they cannot cause a flood of requests.
+            await anyio.sleep(AGAIN_S)
             with self._waiting:
                 await anyio.sleep(0 if was_open else REST_S - AGAIN_S)
 
     async def _listen(self, gateway: str, own: str) -> None:
-        """Pass on the router's announcements; without them a lost mapping returns with its next renewal."""
+        """Listen for the router's restart announcements, to restore a lost mapping before its renewal."""
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 
         group, port = ANNOUNCEMENTS
         try:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
                 udp.setblocking(False)
-                udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # other programs listen there too
+                # Other programs on this machine may listen on the same multicast port.
+                udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 udp.bind((own if sys.platform == "win32" else group, port))  # Windows cannot bind to a group
                 membership = socket.inet_aton(group) + socket.inet_aton(own)
                 udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
@@ -138,7 +148,8 @@ class PortMapping(Service):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             udp.setblocking(False)
             try:
-                udp.connect((gateway, ROUTER_PORT))  # reports ICMP errors and filters out other senders
+                # A connected UDP socket reports ICMP errors and drops datagrams from other senders.
+                udp.connect((gateway, ROUTER_PORT))
                 requests = lease.begin(anyio.current_time())
                 while True:
                     for request in requests:
@@ -162,7 +173,7 @@ class PortMapping(Service):
         return was_open
 
     async def _by_upnp(self, gateway: str, own: str, port: int) -> bool:
-        """Do the same for a router that supports UPnP."""
+        """Keep the port mapped by UPnP until a request fails; return whether it was ever mapped."""
         from kukuri_sidecar.net.upnp import RouterRefuses, UpnpRouter
 
         router, outer = None, None

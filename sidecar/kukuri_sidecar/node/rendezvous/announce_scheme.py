@@ -22,11 +22,13 @@ from kukuri_sidecar.wire.ids import Target, TopicId
 from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
 ANNOUNCE_INTERVAL_S = 15 * 60.0  # DHT nodes forget an announce after 30 minutes
-# Pauses after a join. The first lookup is repeated at once, because only the later one of two simultaneous
-# announces finds the other. The further pauses are for peers that join a little later.
+# Pauses between the first lookups after joining a topic. The first is 0 because, when two peers announce at
+# about the same time, the earlier peer misses the later one. The rest find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
-EAGER_INTERVAL_S = 8.0  # between lookups while the topic has few neighbours
-CALM_INTERVAL_S = 45.0  # between later lookups: separated parts of a swarm must merge within a minute
+# Pause between lookups while the topic has fewer than CALM_NEIGHBORS neighbours.
+EAGER_INTERVAL_S = 8.0
+# Pause between lookups with enough neighbours; short enough to heal a partitioned swarm within a minute.
+CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
 JITTER = 0.2
 
@@ -63,11 +65,13 @@ class AnnounceScheme:
         first_pauses = iter(FIRST_PAUSES_S)
         forwarded = self._forwarded()
         while True:
-            if forwarded != self._forwarded():  # the announced port is no longer the open one
+            # If our port forwarding has changed, the announced port is stale and we must announce again.
+            if forwarded != self._forwarded():
                 forwarded, announced = self._forwarded(), {}
             now = anyio.current_time()
             keys = self._keys()
-            async with AsyncExitStack() as stack:  # all keys at once: near a change of epoch there are two
+            # Look up all infohashes concurrently; two are valid around the time when the infohash rotates.
+            async with AsyncExitStack() as stack:
                 rounds = []
                 for key in keys:
                     self._counters.lookups += 1
@@ -83,7 +87,8 @@ class AnnounceScheme:
                                     yield peer
                             case LookupFinished(_, report):
                                 is_stored |= report.write is not None and report.write.stored > 0
-                    if is_stored:  # else no node keeps our address, and the next lookup announces it again
+                    # If no node stored the announce, it stays due and is repeated with the next lookup.
+                    if is_stored:
                         self._counters.announces += 1
                         announced[key] = now - ANNOUNCE_INTERVAL_S * JITTER * self._rng.random()
             announced = {key: at for key, at in announced.items() if key in keys}

@@ -1,11 +1,11 @@
 """Dials the addresses that rendezvous found and passes the peers that answer to the topic.
 
-Endpoint ids are passed on as they are: the topic's join supervisor dials them at the addresses in the address
-book.
+Endpoint ids are passed to the topic without a dial; the topic dials them using the address book.
 
-Between two routers a dial succeeds only within about 30 s after the other side's dial, which opened its
-router. So a silent address is dialled again when a lookup returns it: at first often enough to keep our
-router open for 80 s, then once a minute while we have no neighbour, which falls into a newcomer's 80 s.
+If both peers are behind NATs, a dial succeeds only within about 30 s after the other peer's dial opened its
+NAT mapping. So an address that timed out is redialled when a lookup returns it again. The first redials keep
+our mapping open for 80 s. After that we redial once a minute while we have no neighbour, which is often
+enough to hit the 80 s window of a peer that has just joined.
 """
 
 from __future__ import annotations
@@ -29,28 +29,35 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 Candidate: TypeAlias = SocketAddr | EndpointId
 """The address or the id of a possible member."""
 
-MAX_REMEMBERED = 512  # candidates per topic; a DHT answer may hold hundreds of false ones
-ASK_AGAIN_S = 300.0  # a candidate that did not help counts as a new one after this time
-MAX_PER_HOST = 8  # addresses at one public IP in that time: anyone may announce a third party's
-MAX_WAITING = 64  # further ones are dropped, and the next lookup finds them again
-PARALLEL_DIALS = 4  # per topic; the pool has a limit over all topics
+# Maximum number of tried candidates remembered per topic; a DHT answer may hold hundreds of fake addresses.
+MAX_REMEMBERED = 512
+# A tried candidate is forgotten after this time, so that it can be tried again.
+ASK_AGAIN_S = 300.0
+# Maximum number of ports tried per public IP within ASK_AGAIN_S, because anyone can announce a victim's IP.
+MAX_PER_HOST = 8
+# Length of the dial queue. Addresses that do not fit are dropped; the next lookup finds them again.
+MAX_WAITING = 64
+# Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
+PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-FIRST_REDIAL_S = 15.0  # least pause before each of them; waiting for the next lookup adds up to 10 s
+# Minimum pause before each of the first redials; waiting for the next DHT lookup adds up to 10 s.
+FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
-REDIALS_PER_HOST = 6  # at once, and as many per ASK_AGAIN_S, however many of its ports are announced
+# Redials allowed per IP address (all ports together) in ASK_AGAIN_S; this is also the burst size.
+REDIALS_PER_HOST = 6
 
 
 class CandidateListener(Protocol):
-    """What rendezvous tells the topic service and asks it."""
+    """The callbacks that rendezvous needs from the topic service."""
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Handle a possible member: it answered at a candidate's address, or was named by its id."""
+        """Handle a possible topic member that answered our dial or whose endpoint id was discovered."""
 
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
         """Return whether the peer is our neighbour in the topic."""
 
     def asked_in_vain(self, peer: EndpointId) -> None:
-        """Handle a peer that was asked on a guess and has had enough time to join."""
+        """Handle the timeout of a speculative Join, sent to a peer that was not known to be a member."""
 
 
 class CandidateDialer:
@@ -68,7 +75,7 @@ class CandidateDialer:
         is_isolated: Callable[[], bool],
         unanswered: Callable[[bool], None],
     ) -> None:
-        """``unanswered`` is called after each dial that timed out, with True for an address's first."""
+        """``unanswered(is_first)`` is called on each dial timeout; True means the address's first timeout."""
         self._is_isolated = is_isolated
         self._unanswered = unanswered
         self._topic_id = topic_id
@@ -77,10 +84,13 @@ class CandidateDialer:
         self._own_addresses = own_addresses
         self._emit = emit
         self._counters = counters
-        self._asked: dict[Candidate, float] = {}  # candidate -> when it may be tried again, ascending
-        self._per_host: Counter[str] = Counter()  # of the addresses in ``_asked``
+        # Maps each tried candidate to the time when it may be tried again, earliest first.
+        self._asked: dict[Candidate, float] = {}
+        # Number of addresses in ``_asked`` for each IP address.
+        self._per_host: Counter[str] = Counter()
         self._waiting: dict[SocketAddr, None] = {}
-        self._silent: dict[SocketAddr, tuple[int, float]] = {}  # -> timeouts in a row, time of the last
+        # Maps each unresponsive address to (consecutive dial timeouts, time of the last timeout).
+        self._silent: dict[SocketAddr, tuple[int, float]] = {}
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
         self._dialling = 0
 
@@ -130,7 +140,10 @@ class CandidateDialer:
         return True
 
     def _take_redial(self, address: SocketAddr) -> bool:
-        """Return whether a silent address is due again, and count that. Redials never fill the queue."""
+        """Return whether an address that timed out may be redialled now; if so, charge its rate limit.
+
+        Redials are allowed only while the dial queue is short, so they never crowd out new addresses.
+        """
         now = anyio.current_time()
         timeouts, last_at = self._silent.get(address, (0, inf))
         later_s = LATER_REDIAL_S if self._is_isolated() else inf
@@ -144,7 +157,7 @@ class CandidateDialer:
         )
 
     def _can_be_dialled(self, candidate: Candidate) -> bool:
-        """Return whether an address is within the limits and not our own. The pool dials ids."""
+        """Return False for our own address or one over the dial limits. Endpoint ids always pass."""
         if isinstance(candidate, EndpointId):
             return True
         host = candidate.host
@@ -161,7 +174,7 @@ class CandidateDialer:
                 del self._per_host[candidate.host]
 
     async def _dial_waiting(self) -> None:
-        """Dial the waiting addresses in turn, in a task of its own: dead ones must not delay the search."""
+        """Dial the queued addresses in turn, in a separate task so that timeouts do not delay lookups."""
         try:
             while self._waiting:
                 address = next(iter(self._waiting))
@@ -174,7 +187,7 @@ class CandidateDialer:
         timeouts, _ = self._silent.pop(address, (0, inf))
         try:
             peer = await self._peers.meet(address)
-        except DialTimeout:  # the announce is stale, or a router is in the way
+        except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
             self._silent[address] = timeouts + 1, anyio.current_time()

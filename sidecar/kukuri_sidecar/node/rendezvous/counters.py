@@ -7,9 +7,13 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class RendezvousCounters:
-    """Counters since the start."""
+    """Rendezvous totals since the node started."""
 
-    lookups: int = 0  # DHT lookups, or questions to all providers at once
-    candidates: int = 0  # candidates that were tried
-    meetings: int = 0  # candidates passed to the topic, because they answered or were named by id
-    announces: int = 0  # times that the DHT or a provider accepted our address or record
+    # Number of DHT lookups and provider requests; a request sent to all providers counts once.
+    lookups: int = 0
+    # Number of discovered addresses and endpoint ids that were tried.
+    candidates: int = 0
+    # Number of peers passed to a topic, after a successful dial or because their endpoint id was found.
+    meetings: int = 0
+    # Number of times that the DHT or a provider accepted our address or record.
+    announces: int = 0

@@ -1,8 +1,8 @@
 """Rendezvous on the local network, without DHT, tickets or internet access.
 
-Sidecars show a tag for each of their topics (``wire.local_record``), and a peer that shares a topic is
-dialled at once. Plain iroh nodes show no tags. Only a topic without neighbours asks them, with a real
-connection and a gossip Join: few at a time, each node rarely, and a node that does not join is disconnected.
+Sidecars advertise a tag for each of their topics by mDNS (``wire.local_record``), and a peer that shares a
+topic is dialled at once. Plain iroh nodes advertise no tags, so a topic without neighbours probes them: it
+connects and sends a gossip Join. Probes are rate-limited, and a node that does not join is disconnected.
 """
 
 from __future__ import annotations
@@ -20,11 +20,16 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
 
-GUESS_AFTER_S = 2.0  # a sidecar in the topic would have answered long before
-GUESSES = 2  # plain nodes that are asked at once
-GUESS_EVERY_S = 10.0  # interval between such requests
-ANSWER_S = 7.0  # for the dial and the Join, which a Rust node that is not in the topic never answers
-GUESS_AGAIN_S = 600.0  # a node that did not join is asked again, because it may have joined by then
+# Delay before probing plain iroh nodes with a Join; a sidecar in the topic is found well within this time.
+GUESS_AFTER_S = 2.0
+# Number of plain iroh nodes probed per round.
+GUESSES = 2
+# Interval between rounds of probes.
+GUESS_EVERY_S = 10.0
+# Timeout of a probe's dial and Join; a Rust node that is not in the topic never answers the Join.
+ANSWER_S = 7.0
+# A node is probed again after this time, because it may have joined the topic meanwhile.
+GUESS_AGAIN_S = 600.0
 
 
 class LocalNetworkRendezvous:
@@ -37,12 +42,13 @@ class LocalNetworkRendezvous:
         self._timer_queue = timer_queue
         self._searches: dict[TopicId, TopicSearch] = {}
         self._here: dict[EndpointId, tuple[Discovered, tuple[bytes, ...] | None]] = {}
-        self._guessed: dict[EndpointId, float] = {}  # plain nodes, and when they may be asked again
+        # Maps each plain iroh node that we probed with a Join to the time when it may be probed again.
+        self._guessed: dict[EndpointId, float] = {}
 
     # --- for the rendezvous service --------------------------------------------------------------------
 
     def start(self, search: TopicSearch) -> None:
-        """Search for members of a topic, and show the topic's tag."""
+        """Search for members of a topic, and advertise the topic's tag by mDNS."""
         running = self._searches.get(search.topic_id)
         if running and running.plan == search.plan:
             return
@@ -53,12 +59,12 @@ class LocalNetworkRendezvous:
         self._topics_changed()
 
     def stop(self, topic_id: TopicId) -> None:
-        """End the search, and no longer show the tag."""
+        """End the search for the topic's members, and stop advertising its tag by mDNS."""
         if self._searches.pop(topic_id, None):
             self._topics_changed()
 
     def network_changed(self) -> None:
-        """Ask plain nodes again, and announce our record in the new network."""
+        """Forget which iroh nodes were probed, and announce our mDNS record on the new network."""
         self._guessed.clear()
         if self.announcer:
             self.announcer.network_changed()
@@ -66,7 +72,7 @@ class LocalNetworkRendezvous:
     # --- for local discovery ---------------------------------------------------------------------------
 
     def tags(self) -> tuple[bytes, ...]:
-        """Return the tags for our record, the latest joined topics first."""
+        """Return the topic tags for our mDNS record, the most recently joined topic first."""
         latest = list(reversed(self._searches.values()))[:MAX_TAGS]
         return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
 
@@ -89,7 +95,7 @@ class LocalNetworkRendezvous:
     # --- internal --------------------------------------------------------------------------------------
 
     def _match(self, endpoint_id: EndpointId, searches: list[TopicSearch]) -> bool:
-        """Try the endpoint in every topic whose tag it shows; return whether there is one."""
+        """Offer the endpoint to each topic whose tag it advertises; return whether any topic matched."""
         discovered, tags = self._here[endpoint_id]
         shared = [
             search
@@ -119,7 +125,7 @@ class LocalNetworkRendezvous:
             self._timer_queue.set("guess nearby", anyio.current_time() + pause_s, self._guess)
 
     def _guess(self, now: float) -> None:
-        """Ask a few plain nodes whether they are in the topics that have no neighbour."""
+        """For topics without neighbours, send a speculative Join to a few nodes that advertise no tags."""
         lonely = [search for search in self._searches.values() if not search.neighbors()]
         self._guessed = {peer: at for peer, at in self._guessed.items() if now < at and peer in self._here}
         plain = [peer for peer, (_, tags) in self._here.items() if tags is None and peer not in self._guessed]

@@ -14,11 +14,15 @@ from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-FIRST_PAUSES_S = (1.0, 2.0, 4.0)  # after a join, for peers that join a moment later
-EAGER_INTERVAL_S = 10.0  # between questions while the topic has few neighbours
-CALM_INTERVAL_S = 60.0  # between later questions: separated parts of a swarm must merge
+# The first requests after joining a topic use these short pauses, to find peers that join just after us.
+FIRST_PAUSES_S = (1.0, 2.0, 4.0)
+# Pause between provider requests while the topic has fewer than CALM_NEIGHBORS neighbours.
+EAGER_INTERVAL_S = 10.0
+# Pause between requests with enough neighbours; requests continue so that a partitioned swarm heals.
+CALM_INTERVAL_S = 60.0
 CALM_NEIGHBORS = 3
-JITTER = 0.2  # keeps all users of a server behind the provider from asking at the same time
+# Pauses are randomised so that nodes do not all query a provider's server at the same time.
+JITTER = 0.2
 
 
 class ProviderScheme:
@@ -44,7 +48,7 @@ class ProviderScheme:
         self._counters = counters
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Yield every member that is named, repeatedly; its addresses are already in the address book."""
+        """Poll the providers; add each returned member's addresses to the address book and yield its id."""
         first_pauses = iter(FIRST_PAUSES_S)
         own_id = self._peers.own_id
         while True:

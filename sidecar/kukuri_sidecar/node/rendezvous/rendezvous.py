@@ -64,7 +64,7 @@ class Rendezvous(Service):
         self._wanted: dict[TopicId, TopicSearch] = {}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Run the searches until cancelled, including those that were requested before."""
+        """Run the member searches until cancelled, including those requested before this call."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             for search in self._wanted.values():
@@ -115,11 +115,11 @@ class Rendezvous(Service):
         }
 
     def configure(self, config: Config) -> None:
-        """List us in the rosters if ``publish.dht`` now allows it."""
+        """Add our id to the topics' member lists in the DHT if ``publish.dht`` now allows that."""
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Restart every search, which announces our new address at once; with a relay, list our id."""
+        """Restart the searches to announce our new address; after a relay change, wake the roster tasks."""
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()
         if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
@@ -143,7 +143,7 @@ class Rendezvous(Service):
         )
 
     def _begin(self, search: TopicSearch) -> None:
-        """Start the search. It can be stopped from now on, even before its first step."""
+        """Start the search task. Its cancel scope is created here, so it can be cancelled before it runs."""
         if self._tasks and self._usable(search.plan):
             scope = anyio.CancelScope()
             roster = Roster(
@@ -214,5 +214,6 @@ class Rendezvous(Service):
 
 
 async def _run(meet: CandidateDialer, candidates: Candidates) -> None:
-    async with aclosing(candidates):  # ends a running lookup together with the search
+    # Closing the generator cancels its running DHT lookup when the search ends.
+    async with aclosing(candidates):
         await meet.run(candidates)

@@ -1,9 +1,10 @@
 """The part of the scheme ``announce`` that finds endpoint ids, for members whose addresses do not answer.
 
-A relay forwards by id, and an announce holds none. So a member with a relay adds its id to the topic's roster
-(``wire.roster``) in advance, and others read it after a dial has timed out. Nobody polls it.
+Dialling through a relay needs an endpoint id, but a DHT announce holds only an address. So a member with a
+relay adds its id to the topic's roster, a member list in the DHT (``wire.roster``). Other members read the
+roster after a dial has timed out; nobody polls it.
 
-Of two simultaneous writes one is lost. Its writer then reads the id of the other, which is enough to meet.
+If two members write at once, one write is lost. The loser then reads the winner's id and can dial it.
 """
 
 from __future__ import annotations
@@ -29,16 +30,22 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.rendezvous_key import epochs_at
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, roster_keys
 
-RENEW_S = 1_800.0  # shorter than the overlap of epochs, so the next roster is written before it is needed
-RETRY_MIN_S = 1.0  # after a write that no node stored; the pause doubles up to RENEW_S
-# Pauses between reads without a neighbour. They outlast the 45 s in which a settled member notices us.
+# Interval between roster writes. The roster's DHT key rotates; this is shorter than the time in which the old
+# and the new key are both valid, so the new roster is written before it is needed.
+RENEW_S = 1_800.0
+# First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
+RETRY_MIN_S = 1.0
+# Pauses between roster reads while we have no neighbour. Their sum exceeds the 45 s lookup interval of a
+# well-connected member, so such a member has time to notice our announce.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-STILL_SILENT_S = 300.0  # between later reads, while we have no neighbour and known addresses stay silent
-READS_PER_S, READS_BURST = 1 / 120, 8  # anyone can cause a read by announcing an address
+# Pause between reads once REREAD_PAUSES_S is used up, while we have no neighbour and dials keep timing out.
+STILL_SILENT_S = 300.0
+# Roster reads are rate-limited, because anyone can trigger a read by announcing a dead address.
+READS_PER_S, READS_BURST = 1 / 120, 8
 
 
 class Roster:
-    """Lists us in one topic's roster while ``has_relay``, and yields its members after ``unanswered``."""
+    """Adds our id to a topic's member list in the DHT if we have a relay; reads it after dial timeouts."""
 
     def __init__(
         self,
@@ -67,7 +74,7 @@ class Roster:
         self._news = anyio.Event()
 
     def unanswered(self, is_new: bool) -> None:
-        """Handle a dial of an announced address that timed out; ``is_new``: for the first time."""
+        """Schedule a roster read after a dial timeout; ``is_new`` means the address's first timeout."""
         if is_new:
             self._is_read_wanted = True
             self._pauses = iter(REREAD_PAUSES_S)
@@ -76,11 +83,11 @@ class Roster:
         self.wake()
 
     def wake(self) -> None:
-        """Check what is due; call this when ``has_relay`` may have changed."""
+        """Make ``meet`` recompute its schedule; call this when ``has_relay`` may have changed."""
         self._news.set()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Read and write when due; yield the other members of each read that a silent address caused."""
+        """Read and write the roster when due; yield its other members after reads caused by dial timeouts."""
         while True:
             now = anyio.current_time()
             read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
@@ -121,7 +128,7 @@ class Roster:
         return RENEW_S
 
     async def _read(self, keys: RosterKeys) -> tuple[int | None, list[EndpointId]]:
-        """Return the newest roster's sequence number and members; no number when no node answered."""
+        """Return the newest roster's (sequence number, members); (None, []) if no DHT node answered."""
         self._counters.lookups += 1
         newest, answers = None, 0
         async with self._dht.lookup(lambda lookup: GetMutable(lookup, keys.owner.endpoint_id)) as findings:
@@ -132,13 +139,14 @@ class Roster:
                     newest = finding.item
         if newest is None:
             return 0 if answers else None, []
-        with suppress(DecodeError):  # anyone who knows the topic may write anything there
+        # Anyone who knows the topic can write this DHT item, so it may be malformed.
+        with suppress(DecodeError):
             return newest.seq, members_in(keys, newest)
         return newest.seq, []
 
     async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
-        """Put our id before the others; return whether a node stored that."""
-        # The clock gives simultaneous writers different numbers, so that all nodes keep the same roster.
+        """Write the roster with our id first, then ``others``; return whether any DHT node stored it."""
+        # A clock-based seq differs between concurrent writers, so all DHT nodes keep the same roster.
         seq = min(max(last_seq + 1, self._wall_ms()), MAX_SEQ)
         ephemeral = self._rng.getrandbits(8 * KEY_BYTES).to_bytes(KEY_BYTES, "big")
         item = roster_item(keys, [self._own_id, *others], seq, ephemeral)

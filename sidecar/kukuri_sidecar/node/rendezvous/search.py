@@ -15,7 +15,8 @@ class Plan:
     """How members of a topic find each other: by which schemes, and with which shared secret."""
 
     schemes: tuple[Scheme, ...]
-    secret: bytes | None = field(default=None, repr=False)  # only members that know it find each other
+    # If set, only members that know this secret find each other.
+    secret: bytes | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,4 +27,5 @@ class TopicSearch:
     plan: Plan
     topics: CandidateListener
     neighbors: Callable[[], Sequence[EndpointId]]
-    message_hashes: Callable[[], Sequence[bytes]]  # of the latest messages; ``tracker`` publishes them
+    # Returns the hashes of the topic's latest messages, which the ``tracker`` scheme publishes.
+    message_hashes: Callable[[], Sequence[bytes]]

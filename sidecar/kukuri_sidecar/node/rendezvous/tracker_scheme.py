@@ -48,19 +48,28 @@ from kukuri_sidecar.wire.tracker_record import (
     slot_at,
 )
 
-# Values from the crate's src/config.rs, except those marked as ours.
-MAX_SLOT_RECORDS = 5  # with so many records of others in the slot we add none
+# These values are from distributed-topic-tracker's src/config.rs, unless marked as our choice.
+# We do not publish if the current minute's slot already has this many records of other members.
+MAX_SLOT_RECORDS = 5
 GET_TIMEOUT_S = PUT_TIMEOUT_S = 10.0
 PUBLISH_INTERVAL_S, PUBLISH_JITTER_S = 10.0, 50.0
-RETRIES = 3  # of a put that no node stored
+# Number of retries after a put that no DHT node stored.
+RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
-POLL_INTERVAL_S = 1.5  # while isolated
-LATER_POLL_INTERVAL_S = 8.0  # ours, after POLL_EAGERLY_S: a record can be read for a minute or two
-POLL_EAGERLY_S = 60.0  # ours
-MAX_JOIN_PEERS = 4  # candidates tried per round
-JOIN_SETTLE_S = 0.1  # pause after each candidate, because the first may be enough
-ENOUGH_NEIGHBORS = 4  # with fewer, further candidates are tried (the crate's bubble merge)
-MAX_READ_RECORDS = 20  # ours, per slot: one from each node that stores an item
+# Pause between DHT reads while the topic has no neighbour.
+POLL_INTERVAL_S = 1.5
+# Pause between reads after POLL_EAGERLY_S (our choice); it suffices as a record is readable for 1-2 minutes.
+LATER_POLL_INTERVAL_S = 8.0
+# The short POLL_INTERVAL_S applies for this long after the search starts (our choice).
+POLL_EAGERLY_S = 60.0
+# Maximum number of candidates tried after each DHT read.
+MAX_JOIN_PEERS = 4
+# Pause after trying a candidate, because its success may make the remaining candidates unnecessary.
+JOIN_SETTLE_S = 0.1
+# Candidates are tried until the topic has this many neighbours, which merges small isolated groups.
+ENOUGH_NEIGHBORS = 4
+# Maximum number of records read per slot (our choice): one from each DHT node that stores the item.
+MAX_READ_RECORDS = 20
 
 
 class TrackerScheme:
@@ -141,13 +150,14 @@ class TrackerScheme:
                 async for finding in findings:
                     if not isinstance(finding, ItemFound) or len(records) >= MAX_READ_RECORDS:
                         continue
-                    with suppress(DecodeError):  # anyone who knows the topic may write anything there
+                    # Anyone who knows the topic can write this DHT item, so it may be malformed.
+                    with suppress(DecodeError):
                         record = record_in(slot, finding.item)
                         if record.publisher != self._identity.endpoint_id:
                             records.setdefault(record.publisher, record)
 
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
-        """Return some candidates: publishers, which were alive a minute ago, before their neighbours."""
+        """Pick peers to join: first the records' publishers (recently alive), then their neighbours."""
         records = [record for by_publisher in found.values() for record in by_publisher.values()]
         near = {self._identity.endpoint_id, *self._neighbors()}
         publishers = dict.fromkeys(record.publisher for record in records if record.publisher not in near)
@@ -161,7 +171,7 @@ class TrackerScheme:
         return chosen + sample(self._rng, list(others), MAX_JOIN_PEERS - len(chosen))
 
     async def _publish(self, slot: Slot) -> bool:
-        """Publish our record; return False when no node has stored it or another one."""
+        """Publish our record; return whether any DHT node stored it or already holds another member's."""
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")
         command = partial(_put, record_item(slot, seal_record(slot, record, randomness)))

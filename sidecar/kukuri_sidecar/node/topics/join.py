@@ -14,13 +14,19 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, sample
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_CANDIDATES = 128  # per topic: 64 bootstrap peers of the host and as many found later
-CANDIDATES_PER_ATTEMPT = 4  # as in the kukuri app
-ATTEMPT_TIMEOUT_S = 5.0  # a Rust node that is not in the topic never answers a Join
+# Maximum number of candidates per topic: room for 64 bootstrap peers and 64 peers discovered later.
+MAX_CANDIDATES = 128
+# Each attempt sends a Join to this many candidates, as the kukuri app does.
+CANDIDATES_PER_ATTEMPT = 4
+# A join attempt needs a timeout, because a Rust node that is not in the topic never answers a Join.
+ATTEMPT_TIMEOUT_S = 5.0
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 64.0
-HURRY_PER_S = 1.0  # rate of immediate attempts after news or losses, because other peers can cause them
-HURRY_BURST = 4.0  # immediate attempts in a row
+# Rate limit on the immediate attempts that follow a new candidate or the loss of the last neighbour, because
+# remote peers can trigger both.
+HURRY_PER_S = 1.0
+# Burst size of the rate limit on immediate join attempts.
+HURRY_BURST = 4.0
 
 
 class JoinSupervisor:
@@ -38,16 +44,20 @@ class JoinSupervisor:
         self._own_id = own_id
         self._rng = rng
         self._candidates: OrderedSet[EndpointId] = OrderedSet()
-        self._named: OrderedSet[EndpointId] = OrderedSet()  # the candidates that the host named
-        self._news: OrderedSet[EndpointId] = OrderedSet()  # new candidates to ask at once
-        self._asked: OrderedSet[EndpointId] = OrderedSet()  # in the current attempt, and not yet failed
+        # The candidates that the host application supplied as bootstrap peers.
+        self._named: OrderedSet[EndpointId] = OrderedSet()
+        # Newly added candidates, which get a Join without waiting for the next scheduled attempt.
+        self._news: OrderedSet[EndpointId] = OrderedSet()
+        # Candidates that were sent a Join in the current attempt and whose dial has not failed.
+        self._asked: OrderedSet[EndpointId] = OrderedSet()
         self._failures = 0
         self._is_trying = False
         self._until = -inf  # end of the current attempt or pause; the first attempt is due at once
         self._news_at = inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
-        self.attempts = 0  # scheduled ones, even without candidates, and those for new candidates
+        # Counts scheduled attempts (even with no candidate) and immediate attempts for new candidates.
+        self.attempts = 0
         self.state = TopicState.JOINING
 
     @property
@@ -66,10 +76,10 @@ class JoinSupervisor:
         return None if self.neighbors or self._is_trying else self.deadline
 
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
-        """Add candidates and return those that were unknown; an isolated topic asks them at once.
+        """Add candidates and return the new ones; a topic without neighbours sends them a Join at once.
 
-        Candidates that the host names are asked again each time and evicted last, so that other peers cannot
-        displace them.
+        With ``by_host`` (supplied by the host application), known candidates get a Join too. They are evicted
+        after discovered candidates, so that remote peers cannot displace them.
         """
         had_none = not self._candidates
         fresh = []
@@ -96,7 +106,8 @@ class JoinSupervisor:
     def neighbor_up(self, peer: EndpointId) -> None:
         """Record a neighbour; it stays a candidate for when the topic is isolated again."""
         self.neighbors.add(peer)
-        self._candidates.discard(peer)  # move to the end: the most recently met are kept longest
+        # Re-insert the peer at the end, because eviction starts with the oldest candidate.
+        self._candidates.discard(peer)
         self._make_room()
         self._candidates.add(peer)
         self._news.clear()
@@ -106,7 +117,7 @@ class JoinSupervisor:
         self.state = TopicState.JOINED
 
     def neighbor_down(self, peer: EndpointId, now: float) -> None:
-        """Record the loss of a neighbour; after the last one the search starts at once."""
+        """Record the loss of a neighbour; if none is left, schedule an immediate join attempt."""
         self.neighbors.discard(peer)
         if not self.neighbors and self.state is TopicState.JOINED:
             self.state = TopicState.ISOLATED
@@ -128,7 +139,7 @@ class JoinSupervisor:
                 self._until = now
 
     def dismiss(self, peer: EndpointId) -> None:
-        """Forget a candidate that was asked on a guess and did not join, unless the host named it."""
+        """Forget a candidate that ignored a speculative Join, unless the host application supplied it."""
         if peer not in self.neighbors and peer not in self._named:
             for group in (self._candidates, self._news, self._asked):
                 group.discard(peer)
@@ -155,7 +166,7 @@ class JoinSupervisor:
         return chosen
 
     def _take_news(self, now: float) -> list[EndpointId]:
-        """Return the new candidates to ask, the host's first; the others wait for the schedule."""
+        """Pick new candidates for an immediate Join, host-supplied first; the rest await a later attempt."""
         self._hurry.take(now)
         named = [candidate for candidate in self._news if candidate in self._named]
         others = [candidate for candidate in self._news if candidate not in self._named]
@@ -172,7 +183,10 @@ class JoinSupervisor:
         self._until = now + backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RETRY_MAX_S)
 
     def _make_room(self) -> None:
-        """Evict the longest known candidate: of other sources, else of the host, else a neighbour."""
+        """If the candidate set is full, evict its oldest entry.
+
+        Discovered peers are evicted first, then peers that the host application supplied, then neighbours.
+        """
         if len(self._candidates) < MAX_CANDIDATES:
             return
         for keep in (self.neighbors | self._named, self.neighbors, ()):

@@ -47,8 +47,10 @@ from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 CLOSE_GRACE_S = 0.5  # part of the shutdown deadline reserved for sending the close frames
-LATEST_MESSAGES = 5  # as many as a tracker record can hold
-FEW_NEIGHBORS = 3  # with fewer, a member found by rendezvous is asked to become a neighbour
+# Number of recent message hashes kept per topic, which is as many as a tracker record can hold.
+LATEST_MESSAGES = 5
+# While a topic has fewer neighbours than this, each member that rendezvous finds is sent a Join.
+FEW_NEIGHBORS = 3
 
 
 _log = logging.getLogger(__name__)
@@ -64,7 +66,8 @@ class JoinRequest:
     mode: Mode | None
     max_message_bytes: int | None
     remember: bool | None = None
-    rendezvous: Plan | None = None  # None: unchanged if the topic is already joined
+    # How to find the topic's members. With None, a topic that is already joined keeps its current plan.
+    rendezvous: Plan | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +92,7 @@ class Topics(Service):
         carried: Callable[[], tuple[int, int]],
         rendezvous: Rendezvous | None = None,
     ) -> None:
-        """``own_data`` returns our addresses for other members, ``carried`` all bytes sent and received."""
+        """``own_data`` returns our encoded addresses; ``carried`` returns the bytes sent and received."""
         own_id, config, timer_queue = peers.own_id, context.config, context.timer_queue
         emit, rng, wall_ms = context.emit, context.rng, context.wall_ms
         envelopes = Envelopes(context.secret, rng, wall_ms)
@@ -104,7 +107,8 @@ class Topics(Service):
         self._rng = rng
         self._instants = Instants(wall_ms)
         self._topics: dict[TopicId, JoinedTopic] = {}
-        self._paused: dict[TopicId, JoinedTopic] = {}  # left, but kept for a later join
+        # Topics that were left with ``forget=False``; a later join resumes them with their settings.
+        self._paused: dict[TopicId, JoinedTopic] = {}
         self.counters = TopicTotals()
         self._deliveries = Deliveries(self._topics, self.counters, envelopes, timer_queue, emit, wall_ms)
         core = GossipCore(
@@ -117,7 +121,8 @@ class Topics(Service):
         )
         peers.serve(self.swarm.user_for, self.swarm.unreachable, self.topics_of)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
-        self.is_flushed = False  # after ``stop``: peers have acknowledged everything
+        # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
+        self.is_flushed = False
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Give the gossip core our addresses; from then on the timer queue and the connections drive it."""
@@ -135,7 +140,7 @@ class Topics(Service):
     # --- requests of the host --------------------------------------------------------------------------
 
     async def join(self, request: JoinRequest) -> Joined:
-        """Join a topic, resume a paused one, or extend a joined one; never waits for the network.
+        """Join a topic, resume a paused topic, or add peers to a joined topic; never waits for the network.
 
         Raises ModeMismatch when a joined topic has another mode or message size, LimitReached beyond
         ``limits.topics``.
@@ -167,9 +172,9 @@ class Topics(Service):
         return Joined(topic.topic_id, topic.join.state, topic.mode, topic.max_payload_bytes, created)
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration; every topic asks new bootstrap peers at once.
+        """Apply a changed configuration; every topic sends a Join to new bootstrap peers at once.
 
-        Joined topics keep their mode and message size, and stay joined beyond a lower limit.
+        Joined topics keep their mode and message size, and stay joined even if the topic limit is lowered.
         """
         before, self._config = self._config, config
         known, self._bootstrap = self._bootstrap, bootstrap_peers(config)
@@ -242,7 +247,7 @@ class Topics(Service):
         return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Pass on our new addresses, and look for neighbours and for separated parts of every topic now."""
+        """Give gossip our new addresses, and make every topic retry joining and heal partitions now."""
         if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
             self.swarm.handle(SetOwnData(self._own_data()))
         if not change & (NetworkChange.MOVED | NetworkChange.ADDRESSES | NetworkChange.UDP_RETURNED):
@@ -260,7 +265,7 @@ class Topics(Service):
         return states
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds, those of one topic for the fullest: name -> (used, limit)."""
+        """Return limit name -> (used, limit). A per-topic limit reports the topic that uses the most."""
         candidates = [len(topic.join.candidates) for topic in self._topics.values()]
         return {
             "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
@@ -323,7 +328,7 @@ class Topics(Service):
         return self._receipts.of(topic_id, message_id)
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Report the neighbour and send the messages that waited for it."""
+        """Report the new neighbour, and send the messages that were queued while the topic had none."""
         topic = self._topics.get(topic_id)
         if topic is None:
             return
@@ -334,11 +339,11 @@ class Topics(Service):
         self._show(topic, now, None)
         self._timer_queue.cancel(("attempt", topic_id))
         if topic.queue:
-            # In the next loop pass, because the core is still reporting its neighbours.
+            # Send in the next event loop iteration, because the gossip core is still reporting neighbours.
             self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
-        """Report the loss; after the last neighbour the search starts at once."""
+        """Report a lost neighbour; if the topic has none left, start rejoining at once."""
         self._emit(NeighborDownEvent(topic_id.hex(), peer.hex(), reason))
         topic = self._topics.get(topic_id)
         if topic is None:
@@ -355,7 +360,7 @@ class Topics(Service):
         self._deliveries.deliver(message)
 
     def linked(self, peer: EndpointId) -> None:
-        """Try a newly connected peer in every topic that has no neighbour."""
+        """Make a newly connected peer a join candidate of every topic that has no neighbour."""
         now = anyio.current_time()
         for topic in self._topics.values():
             if not topic.join.neighbors and topic.join.add([peer], now):
@@ -384,7 +389,7 @@ class Topics(Service):
         self._supervise(topic, now)
 
     def asked_in_vain(self, peer: EndpointId) -> None:
-        """Forget a peer that was asked on a mere guess and did not become a neighbour."""
+        """Forget a peer that was sent a speculative Join and did not become a neighbour."""
         for topic in self._topics.values():
             topic.join.dismiss(peer)
 
@@ -413,7 +418,7 @@ class Topics(Service):
         return topic
 
     def _extend(self, topic: JoinedTopic, hints: Sequence[PeerHint], now: float) -> None:
-        """Add peers that the host names as candidates; a topic with neighbours sends them a Join at once."""
+        """Add bootstrap peers as join candidates; a topic with neighbours sends new ones a Join at once."""
         for hint in hints:
             self._peers.learn(hint, "bootstrap")
         wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._own_id]
@@ -433,7 +438,7 @@ class Topics(Service):
         )
         try:
             joined = await self.join(request)
-        except LimitReached:  # the limit was lowered meanwhile
+        except LimitReached:  # ``limits.topics`` was lowered while the topic was paused
             self._paused[request.topic_id] = paused
             raise
         topic, now = self._topics[request.topic_id], anyio.current_time()
@@ -460,7 +465,7 @@ class Topics(Service):
                 self.swarm.let_go(peer)
 
     def _search(self, topic: JoinedTopic) -> None:
-        """Let rendezvous search by the topic's current plan, instead of an earlier one."""
+        """Start the rendezvous search for the topic's members, replacing a search with other settings."""
         if self._rendezvous is None:
             return
         plan = topic.plan or Plan(tuple(self._config.rendezvous.schemes))
@@ -491,7 +496,7 @@ class Topics(Service):
         self._timer_queue.set(key, topic.join.deadline, lambda now: self._supervise(topic, now))
 
     def _show(self, topic: JoinedTopic, now: float, reason: str | None) -> None:
-        """Emit a TopicStateEvent event if the state or the number of neighbours has changed."""
+        """Emit a TopicStateEvent if the state or the number of neighbours has changed."""
         current = (topic.join.state, len(topic.join.neighbors))
         if current != topic.shown:
             topic.shown = current

@@ -35,7 +35,7 @@ class AddressVote:
         """Count that ``voter`` sees us at ``seen``; say whether ``host`` or ``port`` changed."""
         is_winner = seen == (self.host, self.port)
         if is_winner and len(self._votes) >= MAX_VOTES // 2:
-            return False  # it has enough votes already
+            return False  # the vote only confirms the current winner, and enough votes are stored
         network = network_of(voter.host)
         self._votes.pop(network, None)
         self._votes[network] = seen

@@ -28,11 +28,15 @@ from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-MAX_LOOKUPS = 64  # concurrent look-ups of the caller; each takes up to 100 kB
-# After this many timeouts in a row our own link may be down, so further ones do not count against contacts.
+# Maximum number of look-ups that the caller may run at once; each uses up to 100 kB of memory.
+MAX_LOOKUPS = 64
+# After this many timeouts in a row our own link may be down, so further timeouts do not mark routing table
+# contacts as failed.
 MAX_BLAMED = 4
-MAX_SILENT = 8  # silent hosts that are remembered, enough to tell a dead host from a dead network
-SEEDS = 20  # contacts that a look-up starts with: more than k, because some are dead
+# Maximum number of timed-out hosts to remember; enough to tell a dead host from a dead network.
+MAX_SILENT = 8
+# Number of contacts that a look-up starts from. It exceeds Kademlia's k because some contacts are dead.
+SEEDS = 20
 
 
 class Operation:
@@ -68,7 +72,7 @@ class Wrote:
 
 
 class DhtClient:
-    """The querying half of a node."""
+    """Sends a DHT node's queries and processes their answers and timeouts."""
 
     __slots__ = (
         "_claimed",
@@ -105,16 +109,20 @@ class DhtClient:
         self._outbox = outbox
         self._counters = counters
         self._operations: dict[LookupId, Operation] = {}
-        self._claimed = 0  # queries that ``_claim`` has allowed and that are about to be sent
-        self._is_starved = False  # a query waits because too many are in flight
-        self._silence = 0  # timeouts since the last answer of any node
+        # Number of queries that passed the send limits in ``_claim`` but are not sent yet.
+        self._claimed = 0
+        # True while a query is waiting because too many others are in flight.
+        self._is_starved = False
+        # Number of query timeouts since the last answer from any node.
+        self._silence = 0
         self.silent: dict[str, None] = {}  # hosts that timed out since any node last answered
 
     @property
     def running(self) -> int:
-        """Number of look-ups that the owner started.
+        """Number of running look-ups that the caller started.
 
-        The node's own look-ups have negative ids; they are few and never refused.
+        Routing table maintenance look-ups (negative ids) are not counted: they are few and exempt from
+        ``MAX_LOOKUPS``.
         """
         return sum(id >= 0 for id in self._operations)
 
@@ -146,7 +154,7 @@ class DhtClient:
         self._advance(operation, now)
 
     def extend(self, id: LookupId, addresses: Iterable[SocketAddr], now: float) -> bool:
-        """Give a look-up more addresses to query; say whether it is still running."""
+        """Give a look-up more addresses to query; return False if the look-up has already ended."""
         operation = self._operations.get(id)
         if operation is None:
             return False
@@ -177,7 +185,7 @@ class DhtClient:
     # --- answers and timeouts --------------------------------------------------------------------------
 
     def answered(self, transaction: Transaction, response: krpc.Response, now: float) -> None:
-        """Process the answer to a query, which is already closed."""
+        """Process a response. The caller has already removed ``transaction`` from ``inflight``."""
         self._counters.responses += 1
         self._heard()
         expected = transaction.expected
@@ -197,7 +205,7 @@ class DhtClient:
         self._feed_starved(now)
 
     def refused(self, transaction: Transaction, error: krpc.Error, now: float) -> None:
-        """Process an error in answer to a query, which is already closed."""
+        """Process a KRPC error. The caller has already removed ``transaction`` from ``inflight``."""
         self._counters.errors += 1
         self._heard()
         match transaction.purpose:
@@ -265,9 +273,9 @@ class DhtClient:
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
-        """Query the nearest node again, for nodes, if its answer had an item but no nodes.
+        """Send ``find_node`` to a node that returned an item but no node list, if it is the closest so far.
 
-        Sidecars answer like this: their answers to unvalidated addresses have no room for both. The look-up
+        A sidecar omits the node list when its amplification limit leaves room only for the item. The look-up
         does not wait for this query.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
@@ -292,9 +300,9 @@ class DhtClient:
                 self._advance(operation, now)
 
     def _repeat(self, operation: Operation, candidate: Candidate, now: float) -> None:
-        """Before a write, query a slow node once more.
+        """Retransmit the query to a slow node once, if the look-up ends in a put or an announce.
 
-        The closest nodes should store the item, and the first datagram may be lost.
+        Otherwise one lost datagram would keep one of the closest nodes from storing our data.
         """
         if not operation.task.is_writing or candidate.is_repeated or candidate.state is not QueryState.SLOW:
             return
@@ -388,7 +396,10 @@ class DhtClient:
                 self._advance(operation, now)
 
     def _claim(self, host: str, now: float) -> float:
-        """Return when a query may go to ``host``. If that is now, it is counted and must be sent."""
+        """Return the earliest time at which ``host`` may be queried.
+
+        If the result is ``now``, the query has been charged to the send limits and the caller must send it.
+        """
         busy, remembered = self.inflight.active + self._claimed, len(self.inflight) + self._claimed
         if busy >= self.config.max_in_flight or remembered >= MAX_TRANSACTIONS:
             self._is_starved = True

@@ -9,7 +9,8 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target
 
 MAX_TARGETS = 64
-MAX_NODES = 20  # per target
+# Maximum number of nodes cached for one target.
+MAX_NODES = 20
 KEEP_S = 4_000.0  # slightly longer than the hour after which records are published again
 
 

@@ -21,9 +21,10 @@ class DhtCoreConfig:
     k: int = 8
     """Number of closest nodes that must answer to end a look-up, and of nodes in an answer (BEP 5: K = 8)."""
     item_copies: int = 20
-    """Nodes that get a put. As in mainline; items then survive even when 60 % of the nodes are dead."""
+    """Number of nodes that a put is sent to, as in the Rust crate mainline. Items then survive even when 60 %
+    of the nodes are dead."""
     announce_copies: int = 8
-    """Nodes that get an announce, as in libtorrent."""
+    """Number of nodes that an announce is sent to, as in libtorrent."""
     spread_regions: int = 12
     """An item is stored in at least this many /6 networks, as a defence against Sybil nodes."""
     max_copies: int = 32
@@ -31,8 +32,11 @@ class DhtCoreConfig:
     one_per_network: bool = True
     """Query one node per public /24 or /64 in a look-up, as in libtorrent; local addresses are exempt."""
     contacts_per_host: int = 8
-    """Contacts per IP address in the routing table if their ids comply with BEP 42; of others, one (as in
-    pubky mainline). Each bucket also has at most one contact per public /24 or /64, as in libtorrent."""
+    """Maximum number of routing table contacts per IP address.
+
+    For node ids that violate BEP 42 the limit is one, as in pubky mainline. Each bucket also has at most one
+    contact per public /24 or /64, as in libtorrent.
+    """
 
     # Outbound limits. libtorrent bans an address for 5 minutes above 50 datagrams in 10 s.
     max_in_flight: int = 64
@@ -51,7 +55,7 @@ class DhtCoreConfig:
     fit an Ethernet frame but are fragmented on paths with a smaller MTU. Our own records have at most 500
     bytes."""
 
-    # Storage for others, 2 MiB when full.
+    # Limits on the data that we store for other nodes; a full store takes 2 MiB.
     max_items: int = 1_000
     max_infohashes: int = 2_000
     max_peers_per_infohash: int = 200

@@ -9,11 +9,11 @@ from kukuri_sidecar.wire.ids import DhtNodeId
 
 @dataclass(slots=True)
 class DhtCounters:
-    """Counters since the start of the core."""
+    """Totals since the DHT node started."""
 
     queries: int = 0
     responses: int = 0
-    """Answers to our queries, without errors."""
+    """Number of successful responses to our queries; KRPC errors are counted in ``errors``."""
     errors: int = 0
     timeouts: int = 0
     """Queries without an answer after 3 s."""
@@ -46,4 +46,4 @@ class DhtStatus:
     network_size: int | None
     is_serving: bool
     fill: dict[str, tuple[int, int]]
-    """Name of a limit -> (used, limit)."""
+    """Usage of each bounded table, as table name -> (entries, limit)."""

@@ -8,7 +8,7 @@ ID_BITS = 8 * DHT_ID_BYTES
 
 
 def key_of(node_id: bytes) -> int:
-    """Return a node id or target as the integer whose XOR with another is their distance."""
+    """Convert a node id or target to an integer, for computing XOR distances."""
     return int.from_bytes(node_id, "big")
 
 

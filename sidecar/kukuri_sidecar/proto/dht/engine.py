@@ -61,14 +61,16 @@ from kukuri_sidecar.wire.ids import Target
 
 MAX_BOOTSTRAP_ADDRS = 32
 PARTIAL_WALK_QUESTIONS = 16  # query limit of look-ups that only fill the routing table
-MAX_LOOKS = 3  # pings per ``ProbeConnectivity``: one may get lost, and one host may be dead
-FEW_CONTACTS = 8  # with fewer contacts, bootstrap nodes are queried too
+# Number of hosts pinged per connectivity probe; this tolerates one lost ping and one dead host.
+MAX_LOOKS = 3
+# While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
+FEW_CONTACTS = 8
 # Nodes this many times closer to a target than expected are probably Sybils. Honest nodes are that close in
 # one of 900 look-ups.
 UNLIKELY = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
-# The look-up of our own id. Bucket refreshes use the other negative ids.
+# Identifies the look-up of our own node id. Bucket refreshes use the look-up ids below -1.
 _HOME = LookupId(-1)
 
 
@@ -173,7 +175,7 @@ class Engine:
         return self._drain(now)
 
     def control(self, event: Control, now: float) -> list[Outgoing]:
-        """Process a control event from the owner."""
+        """Process an input that is not a look-up request, such as a cancellation or a new configuration."""
         match event:
             case Cancel(lookup):
                 self._client.cancel(lookup, now)
@@ -250,7 +252,7 @@ class Engine:
         return SavedNode(self.table.own_id, tuple(good[:MAX_SAVED_NODES]))
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the limits of this node: name -> (used, limit)."""
+        """Return the usage of each bounded table, as table name -> (entries, limit)."""
         config, client = self._config, self._client
         return {
             "in_flight": (client.inflight.active, config.max_in_flight),
@@ -313,18 +315,19 @@ class Engine:
         self._client.start(LookupId(_HOME - 1 - index), WalkTask(Target(node_id_of(key))), goal, now)
 
     def _reading_goal(self, k: int) -> Goal:
-        """Require answers of ``k`` nodes, and of more if these are much closer than honest nodes would be.
+        """Return the end condition of a read: the ``k`` closest nodes have answered.
 
-        Such nodes are probably Sybil nodes that were placed around the target.
+        More answers are required if those nodes are implausibly close to the target, as Sybil nodes are.
         """
         config = self._config
         beyond = self._client.size.expected_distance(k) // UNLIKELY
         return Goal(k, max_k=config.max_copies, beyond=beyond)
 
     def _storing_goal(self) -> Goal:
-        """Require 20 nodes, and more if these are suspiciously close or in few networks.
+        """Return the end condition of a put's look-up: the ``item_copies`` closest nodes have answered.
 
-        Such nodes may be Sybil nodes, which would not keep the item.
+        More answers are required if those nodes are implausibly close to the target or in few networks,
+        because they may be Sybil nodes that would discard the item.
         """
         config = self._config
         return Goal(
@@ -362,7 +365,7 @@ class Engine:
         self._upkeep.restart(now)
 
     def _moved(self, now: float) -> None:
-        """Process a new result of the address vote: adapt our node id (BEP 42), test reachability again."""
+        """Report the public address that others see; if its IP is new, update node id (BEP 42) and mode."""
         host, before = self._vote.host, self._public_host
         if host is None:
             return

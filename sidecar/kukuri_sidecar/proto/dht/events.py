@@ -18,19 +18,19 @@ from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, Target
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
 LookupId = NewType("LookupId", int)
-"""Chosen by the caller; not negative, and unique among the running look-ups."""
+"""Identifies a look-up. The caller chooses a non-negative number that no running look-up uses."""
 
 
 class Policy(Enum):
     """When a look-up that reads may stop."""
 
     FIRST = "first"
-    """At the first genuine item, or the first answer with peers."""
+    """Stop at the first item with a valid signature, or at the first answer that contains peers."""
     COMPLETE = "complete"
-    """When the closest nodes have answered: reports the newest item, or all peers."""
+    """Stop when the closest nodes have answered; report the newest item, or all peers."""
     EVERY = "every"
-    """For items with many writers: reports every genuine item, whatever its seq, and queries as many nodes as
-    a put does."""
+    """Query as many nodes as a put does, and report every validly signed item whatever its seq. This is meant
+    for items with many writers."""
 
 
 class Ending(Enum):
@@ -70,9 +70,9 @@ class Datagram:
 
 @dataclass(frozen=True, slots=True)
 class GetMutable:
-    """Find a mutable item. Each genuine item that is newer than the previous ones gives an ``ItemFound``.
+    """Find a mutable item. ``ItemFound`` is emitted for each validly signed item that is the newest so far.
 
-    With ``Policy.EVERY``, each different item does.
+    With ``Policy.EVERY`` it is emitted for every distinct item, newer or not.
     """
 
     lookup: LookupId
@@ -80,7 +80,7 @@ class GetMutable:
     salt: bytes = b""
     policy: Policy = Policy.COMPLETE
     newer_than: int | None = None
-    """The seq that is already known. Only items with a greater one are requested and reported."""
+    """If set, only items with a sequence number above this value are requested and reported."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +134,8 @@ class AnnouncePeer:
     port: int
     implied_port: bool = True
     forwarded: tuple[SocketAddr, ...] = ()
-    """Addresses that are forwarded to us. A node gets the port of the first one that has its own family and
-    scope (public or private), without ``implied_port``."""
+    """Our port-forwarded addresses. If one matches a DHT node's address family and scope (public or private),
+    the first match's port is announced to that node, with ``implied_port`` off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class Cancel:
 
 @dataclass(frozen=True, slots=True)
 class AddNodes:
-    """Add addresses to query: resolved bootstrap hosts, or what the other family's core has found."""
+    """Add addresses to query: resolved bootstrap hosts, or nodes learnt over the other IP version."""
 
     addrs: tuple[SocketAddr, ...]
     are_bootstrap: bool = False
@@ -164,7 +164,7 @@ class AddNodes:
 
 @dataclass(frozen=True, slots=True)
 class PublicAddressSeen:
-    """Another protocol has confirmed our public address. This replaces the result of the vote."""
+    """Another protocol has confirmed our public address, which overrides what DHT nodes have reported."""
 
     addr: SocketAddr
 
@@ -189,7 +189,7 @@ class Reconfigure:
 Command: TypeAlias = (
     GetMutable | GetImmutable | PutMutable | PutImmutable | GetPeers | AnnouncePeer | FindNode
 )
-"""Starts a look-up."""
+"""The inputs that start a look-up."""
 
 Control: TypeAlias = (
     Cancel | AddNodes | PublicAddressSeen | InterfacesChanged | ProbeConnectivity | Reconfigure
@@ -203,7 +203,7 @@ DhtInput: TypeAlias = Datagram | Command | Control
 
 @dataclass(frozen=True, slots=True)
 class SendDatagram:
-    """Send this. If that fails, treat the datagram as lost."""
+    """Send ``data`` to ``to`` by UDP. Treat a send error as packet loss."""
 
     to: SocketAddr
     data: bytes
@@ -211,7 +211,7 @@ class SendDatagram:
 
 @dataclass(frozen=True, slots=True)
 class ItemFound:
-    """A genuine item that this look-up has not reported yet.
+    """A validly signed item that this look-up has not reported yet.
 
     Except with ``Policy.EVERY``, it is newer than all items before it.
     """
@@ -245,10 +245,10 @@ class WriteReport:
 
     stored: int
     conflicts: int
-    """CAS mismatches (301), and items with the same seq but another value (302)."""
+    """Number of nodes that reported a CAS mismatch (error 301) or another value with the same seq (302)."""
     not_most_recent: int
     refused: int
-    """Other errors."""
+    """Number of nodes that rejected the write with an error unrelated to CAS or the sequence number."""
     unanswered: int
 
     @property
@@ -276,7 +276,7 @@ class LookupReport:
     first_depth: int | None
     """Number of hops to the node that had the first item or peer."""
     closest: tuple[NodeInfo, ...]
-    """Nodes that answered, closest first; after a write, the nodes that stored."""
+    """The nodes that answered, closest first; after a put or an announce, the nodes that accepted it."""
     write: WriteReport | None = None
 
 
@@ -290,7 +290,7 @@ class LookupFinished:
 
 @dataclass(frozen=True, slots=True)
 class PublicAddressVoted:
-    """The vote has a new public address. ``port`` is None if nodes see us at different ports."""
+    """Most DHT nodes now see us at a new address. ``port`` is None if they see different ports."""
 
     host: str
     port: int | None
@@ -298,7 +298,7 @@ class PublicAddressVoted:
 
 @dataclass(frozen=True, slots=True)
 class ModeChanged:
-    """Whether the node answers queries now."""
+    """The node started or stopped answering queries."""
 
     is_serving: bool
 
@@ -317,7 +317,7 @@ class BootstrapWanted:
 
 @dataclass(frozen=True, slots=True)
 class OtherFamilyHeard:
-    """Nodes of the other address family, to be passed to that family's core by ``AddNodes``."""
+    """Addresses of nodes of the other IP version; pass them to that version's DHT node with ``AddNodes``."""
 
     addrs: tuple[SocketAddr, ...]
 

@@ -16,12 +16,14 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.krpc import TID_BYTES
 
-DEAD_S = 3.0  # libtorrent waits 15 s, mainline 2 s
-MAX_TRANSACTIONS = 512  # open queries, slow ones included; more than can be sent within ``DEAD_S``
+# A query is given up after this time; libtorrent waits 15 s, the Rust crate mainline 2 s.
+DEAD_S = 3.0
+# Maximum number of unanswered queries; the rate limit keeps the actual number below this.
+MAX_TRANSACTIONS = 512
 
 
 class Fate(Enum):
-    """What a timeout does to a query."""
+    """Which timeout a query has passed: SLOW (a late answer still counts) or DEAD (given up)."""
 
     SLOW = auto()
     DEAD = auto()
@@ -40,7 +42,7 @@ class Transaction:
         self.expected = expected
         """The node that should answer; None if only the address is known."""
         self.purpose = purpose
-        """Data of the caller."""
+        """Opaque tag by which the caller recognises what the query was sent for."""
         self.sent_at = now
         self.is_slow = False
         self.is_open = True
@@ -80,7 +82,7 @@ class InFlight:
         return transaction
 
     def take(self, tid: bytes, sender: SocketAddr, now: float) -> Transaction | None:
-        """Return and close the query that this answers; None if there is no such query."""
+        """Remove and return the query sent to ``sender`` with transaction id ``tid``; None if unknown."""
         transaction = self._open.get(tid)
         if transaction is None or transaction.to != sender:
             return None
@@ -128,5 +130,5 @@ class InFlight:
         self._active -= not transaction.is_slow
         del self._open[transaction.tid]
         if not self._open:
-            self._open.clear()  # frees the memory that a burst of queries took
+            self._open.clear()  # an empty dict keeps its grown hash table until it is cleared
             self._due.clear()

@@ -13,8 +13,10 @@ from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 
 SHORT_S = 1.0
 LONG_S = 10.0
-MAX_HOSTS = 2_048  # hosts that we sent to in the last 10 s; the global limits allow about 1,300
-MAX_SOURCES = 1_024  # hosts that queried us in the last 10 s; more must wait for the next window
+# Maximum number of destination hosts tracked at once; the global rate limits allow about 1,300 in 10 s.
+MAX_HOSTS = 2_048
+# Maximum number of hosts served per 10 s window; queries from further hosts are dropped.
+MAX_SOURCES = 1_024
 MAX_BLOCKED = 1_024
 
 
@@ -132,9 +134,9 @@ class ServeLimits:
         return self._window_ends if self._counts else inf
 
     def sweep(self) -> None:
-        """Remove the counts of the window, which has ended."""
+        """Reset the query counts per host; call this when the 10 s window has ended."""
         self._counts = {}
 
     def fill(self) -> tuple[int, int]:
-        """Return the numbers of counted and of blocked addresses."""
+        """Return (addresses that queried us in the current window, blocked addresses)."""
         return len(self._counts), len(self._blocked)

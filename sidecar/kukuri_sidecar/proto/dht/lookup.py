@@ -20,10 +20,14 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, Target
 
-MAX_CANDIDATES = 200  # a look-up among ten million nodes finds about 150
-MAX_QUESTIONS = 250  # limit against invented Sybil nodes; an honest look-up with 60 % dead nodes needs 90
+# Maximum number of candidate nodes per look-up; a look-up among ten million nodes finds about 150.
+MAX_CANDIDATES = 200
+# Maximum number of queries per look-up, so that Sybil nodes cannot prolong it for ever. Without an attack, a
+# look-up needs 90 queries when 60 % of the nodes are dead.
+MAX_QUESTIONS = 250
 MAX_NODES_PER_ANSWER = 20  # the Rust crate mainline sends 20, other implementations 8
-_UNKNOWN_DISTANCE = 1 << ID_BITS  # of a bootstrap node, whose id is not known yet
+# Sorts bootstrap nodes, whose ids are not known yet, after all other candidates.
+_UNKNOWN_DISTANCE = 1 << ID_BITS
 
 
 class QueryState(Enum):
@@ -47,22 +51,22 @@ class Candidate:
     def __init__(self, addr: SocketAddr, info: NodeInfo | None, distance: int, depth: int) -> None:
         self.addr = addr
         self.info = info
-        """None for a bootstrap node that has not answered yet."""
+        """The node's id and address; None for a bootstrap node that has not answered yet."""
         self.distance = distance
         self.depth = depth
         """Number of hops that led to this node."""
         self.network: str | None = None
-        """The node's public network; a look-up takes only one candidate from each."""
+        """The node's public /24 or /64 network; a look-up takes only one candidate per network."""
         self.state = QueryState.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
-        """The seq of the item that it stores at the target."""
+        """Sequence number (BEP 44) of the item that this node stores under the target."""
         self.keeps_ours = False
         """Whether the node already stores the item that we are about to write."""
         self.asked_again = False
         """Whether the node got a second query after it had answered."""
         self.is_repeated = False
-        """The query was sent twice, because the first datagram may be lost."""
+        """Whether the query was retransmitted because the first datagram may have been lost."""
 
 
 class Goal:
@@ -83,10 +87,9 @@ class Goal:
         self.max_questions = max_questions
         """Maximum number of queries; small for look-ups that only fill the routing table."""
         self.max_k = max(k, max_k)
-        """Number of answering nodes that is always enough, even if ``beyond`` or ``regions`` is not
-        reached."""
+        """Stop once this many of the closest nodes answered, even if ``beyond`` or ``regions`` is unmet."""
         self.beyond = beyond
-        """Continue at least to this distance from the target, to get past Sybil nodes around it."""
+        """Continue until a responder is this far (XOR distance) from the target, to get past Sybil nodes."""
         self.regions = regions
         """Continue until the answering nodes are in this many /6 networks."""
 
@@ -105,14 +108,15 @@ class Lookup:
         self._goal = goal
         self._one_per_network = one_per_network
         self._order: list[Candidate] = []
-        self._distances: list[int] = []  # of ``_order``, ascending
+        # XOR distance from the target of each candidate in ``_order``, ascending.
+        self._distances: list[int] = []
         self._addrs: dict[SocketAddr, None] = {}
         self._networks: dict[str, Candidate] = {}
         self.questions = 0
         self.answers = 0
         self.is_done = False
         self.wake_at = inf
-        """When a candidate that a send limit has delayed may be queried."""
+        """Earliest time at which a query delayed by the rate limits may be sent."""
 
     def __len__(self) -> int:
         return len(self._order)
@@ -156,7 +160,7 @@ class Lookup:
         chosen: list[Candidate] = []
         answered = under_way = 0
         regions: set[str] = set()
-        blocked = False  # a nearer candidate has not answered yet
+        blocked = False  # becomes True if a close candidate has yet to answer, so the look-up must go on
         self.wake_at = inf
         for candidate in self._order:
             state = candidate.state
@@ -216,7 +220,7 @@ class Lookup:
             candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.FAILED
 
     def reopen(self, candidate: Candidate) -> None:
-        """Mark an answered candidate as queried again. Whatever the result, it counts as answered."""
+        """Record a follow-up query to a node that answered. If it fails, the first answer still counts."""
         candidate.state = QueryState.ASKED
         candidate.asked_again = True
         self.questions += 1
@@ -239,7 +243,10 @@ class Lookup:
     # --- internal --------------------------------------------------------------------------------------
 
     def _is_enough(self, latest: Candidate, answered: int, regions: set[str]) -> bool:
-        """Count the next nearest node that answered; say whether the goal is reached with it."""
+        """Say whether the ``answered`` closest responders, ending with ``latest``, satisfy the goal.
+
+        If the goal counts IP regions, the region of ``latest`` is added to ``regions``.
+        """
         goal = self._goal
         if goal.regions:
             host = latest.addr.host

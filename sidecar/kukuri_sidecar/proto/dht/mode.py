@@ -11,11 +11,12 @@ from kukuri_sidecar.proto.dht.subnets import network_of
 
 UP_S = 600.0
 MIN_STRANGERS = 3
-MAX_CONTACTED = 2_048  # networks; the ones that we have not written to for longest are evicted
+# Maximum number of remembered networks that we sent to; the least recently contacted is evicted.
+MAX_CONTACTED = 2_048
 
 
 class ModeKeeper:
-    """Decides whether the node answers queries. ``is_serving`` changes only in methods that return a bool."""
+    """Decides whether the node answers queries. Methods that may change ``is_serving`` say if they did."""
 
     __slots__ = ("_contacted", "_mode", "_strangers", "_up_at", "is_serving")
 
@@ -45,7 +46,7 @@ class ModeKeeper:
         return before != self.is_serving
 
     def contacted(self, host: str) -> None:
-        """Remember that we wrote to ``host``.
+        """Remember that we sent a datagram to ``host``.
 
         A NAT then lets its datagrams in, so queries from there no longer prove that we are reachable.
         """

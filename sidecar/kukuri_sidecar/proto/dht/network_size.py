@@ -13,19 +13,21 @@ from kukuri_sidecar.wire.ids import Target
 
 SAMPLES = 32  # the estimate uses this many look-ups, for a standard deviation of about 6 %
 MIN_RESPONDERS = 8
-ASSUMED_NODES = 1_000_000  # before the first sample, so that a new node does not write to too many nodes
+# Network size assumed until the first estimate, so that a new node does not write to too many nodes.
+ASSUMED_NODES = 1_000_000
 
 
 class NetworkSize:
-    """The median estimate of the latest look-ups, which Sybil nodes around one key cannot change."""
+    """Estimates the DHT's size as a median over recent look-ups, so Sybils around one key cannot skew it."""
 
     __slots__ = ("_samples",)
 
     def __init__(self) -> None:
-        self._samples: dict[Target, float] = {}  # one per target, however often it is looked up
+        # The latest size estimate per target, so that a target that is looked up often counts only once.
+        self._samples: dict[Target, float] = {}
 
     def observe(self, target: Target, distances: Sequence[int]) -> None:
-        """Add the ascending distances of a look-up's closest nodes. Fewer than 8 are ignored."""
+        """Add a size sample from the ascending distances of a look-up's closest nodes, if at least 8."""
         if len(distances) < MIN_RESPONDERS:
             return
         squares = sum(i * i for i in range(1, len(distances) + 1))
@@ -37,7 +39,7 @@ class NetworkSize:
 
     @property
     def nodes(self) -> int | None:
-        """The estimate; None before the first look-up."""
+        """The estimated number of nodes in the DHT; None before the first sample."""
         return round(sorted(self._samples.values())[(len(self._samples) - 1) // 2]) if self._samples else None
 
     def expected_distance(self, rank: int) -> int:

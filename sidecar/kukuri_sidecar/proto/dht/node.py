@@ -96,7 +96,7 @@ class DhtCore:
         return _encoded(self._engine.on_deadline(now))
 
     def saved(self, now: float) -> SavedNode:
-        """Return the state to pass to the next core as ``saved``."""
+        """Return the state to persist and to pass to the constructor as ``saved`` after a restart."""
         return self._engine.saved(now)
 
     @property
@@ -105,7 +105,7 @@ class DhtCore:
         return self._engine.silent_hosts
 
     def status(self, now: float) -> DhtStatus:
-        """Return counters and the use of all limits."""
+        """Return the node's counters and how full each bounded table is."""
         engine = self._engine
         good = sum(contact.is_good(now) for contact in engine.table)
         return DhtStatus(

@@ -32,7 +32,7 @@ class EngineOutbox:
         self._effects.append(SendMessage(to, message))
 
     def tell(self, notice: Notice) -> None:
-        """Add a notice for the owner."""
+        """Queue a notification for the code that drives the DHT node."""
         self._effects.append(notice)
 
     def drain(self) -> list[Outgoing]:

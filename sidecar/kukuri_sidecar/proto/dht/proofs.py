@@ -1,4 +1,4 @@
-"""Validated addresses: of nodes that answered a query of ours or returned one of our tokens.
+"""Tracks validated addresses: those that answered our query or returned one of our write tokens.
 
 Any other source address may be forged. To avoid amplification attacks, an answer to it has at most three
 times the bytes of the query.

@@ -22,27 +22,30 @@ from kukuri_sidecar.wire import krpc
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
-PING_BYTES = 67  # d1:ad2:id20:<20>e1:q4:ping1:t4:<4>1:v4:<4>1:y1:qe
-MAX_HELD = 64  # queries whose answers wait until the sender's address is validated
-MAX_VERIFYING = 16  # senders that are being pinged as candidates for the routing table
+# Size of our bencoded ping: d1:ad2:id20:<20>e1:q4:ping1:t4:<4>1:v4:<4>1:y1:qe
+PING_BYTES = 67
+# Maximum number of queries whose answers wait until the sender's address is validated.
+MAX_HELD = 64
+# Maximum number of query senders pinged at once as candidates for the routing table.
+MAX_VERIFYING = 16
 
 
 @dataclass(slots=True)
 class Held:
-    """Purpose of a ping: if it is answered, send the answer that was too large before."""
+    """Tags an address validation ping. After the pong, ``query`` is answered without amplification limit."""
 
     query: krpc.Query
 
 
 @dataclass(slots=True)
 class Verify:
-    """Purpose of a ping: if it is answered, the sender of a query can enter the routing table."""
+    """Tags a ping to a node that queried us. If the node answers, it may enter the routing table."""
 
     addr: SocketAddr
 
 
 class QueryHandler:
-    """Processes inbound queries while the node answers any."""
+    """Processes inbound queries while the node is in server mode."""
 
     __slots__ = (
         "_client", "_counters", "_held", "_outbox", "_proofs", "_table", "_verifying", "config", "limits",
@@ -83,7 +86,8 @@ class QueryHandler:
         if not (has_token or is_contact or self._proofs.holds(sender, now)):
             room = min(room, int(self.config.amplification * size))
             if may_enter and self._table.has_place(info):
-                kept = PING_BYTES  # the ping that follows counts against the same limit
+                # Reserve room for pinging the sender: the ping counts against the amplification limit too.
+                kept = PING_BYTES
         answer = self.server.answer(query, sender, room - kept, has_token, now)
         if answer.is_withheld and self._hold(sender, query, now):
             room -= PING_BYTES
@@ -105,7 +109,7 @@ class QueryHandler:
             self._send(sender, answer, now)
 
     def ended(self, purpose: object, answered_by: SocketAddr | None, now: float) -> None:
-        """Process the end of a ping: ``answered_by`` is None if it was not answered."""
+        """Process the result of a ping; ``answered_by`` is None after a timeout."""
         match purpose:
             case Verify(addr):
                 self._verifying.pop(addr, None)
@@ -118,7 +122,7 @@ class QueryHandler:
                     self._send(answered_by, answer, now)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the limits: name -> (used, limit)."""
+        """Return the usage of each bounded table, as table name -> (entries, limit)."""
         sources, blocked = self.limits.fill()
         return {
             "sources": (sources, MAX_SOURCES),
@@ -144,7 +148,7 @@ class QueryHandler:
         return True
 
     def _send(self, sender: SocketAddr, answer: QueryAnswer, now: float) -> int:
-        """Send if the limits allow it; return the maximum number of bytes sent."""
+        """Send the answer if the rate limits allow; return an upper bound of its size, or 0 if dropped."""
         is_affordable = self.limits.take_bytes(answer.size, now)
         if is_affordable and self._client.limits.take_answer(sender.host, now):
             self._counters.requests_served += 1

@@ -20,21 +20,23 @@ from kukuri_sidecar.wire.ids import DHT_ID_BYTES, Target
 from kukuri_sidecar.wire.krpc import ErrorCode, Response, Want
 from kukuri_sidecar.wire.mutable_item import immutable_target
 
-MAX_PEERS_PER_ANSWER = 100  # as in libtorrent; about as many fit into the datagram
+# libtorrent has the same limit, and about this many peers fit into one datagram.
+MAX_PEERS_PER_ANSWER = 100
 SAMPLE_INTERVAL_S = 21_600  # the maximum of BEP 51, because our storage changes slowly
 
-# Sizes of the parts of an answer in bytes, with their keys and punctuation.
-_BASE = 44  # d1:rd2:id20:<20>e1:t<n>:<tid>1:y1:re, without n and the transaction id
+# Bencoded sizes of an answer's fields in bytes, including keys and delimiters.
+# Size of d1:rd2:id20:<20>e1:t<n>:<tid>1:y1:re, not counting <n> and <tid> (the transaction id).
+_BASE = 44
 _TOKEN = 7 + 2 + TOKEN_BYTES
 _IP, _IP6 = 4 + 2 + PEER_BYTES, 4 + 3 + PEER6_BYTES
 _VERSION = 3 + 2 + len(krpc.VERSION)
-_NODES = 8 + 5  # plus the nodes
-_VALUES = 8 + 2  # plus the peers
+_NODES = 8 + 5  # size of the "nodes" field without its entries
+_VALUES = 8 + 2  # size of the "values" field without its peer entries
 _PEER, _PEER6 = 2 + PEER_BYTES, 3 + PEER6_BYTES
-_SEQ = 5 + 2  # plus the digits
+_SEQ = 5 + 2  # size of the "seq" field without the digits of the number
 _KEY_AND_SIGNATURE = 3 + 3 + 32 + 5 + 3 + 64
-_VALUE = 3  # plus the value
-_SAMPLES = (10 + 7) + (5 + 8) + (9 + 5)  # plus the infohashes
+_VALUE = 3  # size of the "v" field without the stored value
+_SAMPLES = (10 + 7) + (5 + 8) + (9 + 5)  # size of "interval", "num" and "samples" without the infohashes
 
 _TEXTS = {
     ErrorCode.SERVER: "storage is full",
@@ -46,7 +48,7 @@ _TEXTS = {
 
 
 class QueryAnswer(NamedTuple):
-    """A message of at most ``size`` bytes. ``is_withheld`` means that the item at the target did not fit."""
+    """An answer of at most ``size`` bytes. ``is_withheld`` is True if the requested item did not fit."""
 
     message: Response | krpc.Error
     size: int
@@ -72,7 +74,7 @@ class _Parts:
 
 
 class QueryResponder:
-    """The answering half of a node."""
+    """Builds the answers to inbound DHT queries."""
 
     __slots__ = ("_is_v6", "_rng", "_storage", "_table", "_tokens", "config")
 
@@ -157,7 +159,7 @@ class QueryResponder:
     # --- parts of answers, most important first --------------------------------------------------------
 
     def _with_nodes(self, response: Response, parts: _Parts, target: Target, want: Want) -> Response:
-        """Add the closest nodes. For the other address family, if wanted, the list is empty."""
+        """Add the nodes closest to ``target``. A request for the other address family gets an empty list."""
         own = Want.NODES6 if self._is_v6 else Want.NODES
         want = want or own
         own_nodes = other_nodes = None
@@ -219,7 +221,7 @@ def _base(tid: bytes) -> int:
 def _with_item(
     response: Response, parts: _Parts, stored: StoredItem, known_seq: int | None
 ) -> tuple[Response, bool]:
-    """Add the item, or only its seq if the sender has it already or it does not fit.
+    """Add the stored item, or only its seq if the item is too large or the requester already has it.
 
     Also returns whether the item was withheld because it did not fit.
     """

@@ -17,13 +17,18 @@ from kukuri_sidecar.proto.dht.subnets import is_local, network_of
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
-BUCKET_SIZES = (128, 64, 32, 16)  # libtorrent's extended routing table
-BUCKET_SIZE = 8  # BEP 5: K
-MAX_SPARES = 8  # per bucket
+# Sizes of the four farthest buckets, as in libtorrent's extended routing table.
+BUCKET_SIZES = (128, 64, 32, 16)
+# Size of all other buckets (K in BEP 5).
+BUCKET_SIZE = 8
+# Size of each bucket's replacement cache, whose entries are called spares.
+MAX_SPARES = 8
 FRESH_S = 900.0  # BEP 5: a node is good for 15 minutes after its last answer
 RECHECK_S = 60.0  # pause before a contact that did not answer is pinged again
-MAX_FAILURES = 3  # timeouts in a row after which a contact is removed; one is enough if there is a spare
-SLOW_S = 0.3  # a contact slower than this can be replaced by one that is twice as fast
+# A contact is removed after this many timeouts in a row, or after the first if a replacement node is cached.
+MAX_FAILURES = 3
+# A contact with a round-trip time above this may be replaced by a node that answers twice as fast.
+SLOW_S = 0.3
 
 
 class Contact:
@@ -31,7 +36,7 @@ class Contact:
 
     __slots__ = ("check_at", "failures", "info", "rtt_s")
     is_secure = True
-    """BEP 42 allows this id at this address."""
+    """Whether the node's id is valid for its IP address under BEP 42."""
 
     def __init__(self, info: NodeInfo, now: float, rtt_s: float) -> None:
         self.info = info
@@ -41,19 +46,19 @@ class Contact:
         """The time at which the contact becomes questionable (BEP 5) and is pinged."""
 
     def is_good(self, now: float) -> bool:
-        """Say whether it answered in the last 15 minutes and has not failed since."""
+        """Say whether the node answered in the last 15 minutes and has not timed out since."""
         return not self.failures and now < self.check_at
 
 
 class InsecureContact(Contact):
-    """A contact whose id violates BEP 42. A subclass saves the 16 bytes per contact that a flag takes."""
+    """A contact whose id violates BEP 42. This is a subclass because a flag costs 16 bytes per contact."""
 
     __slots__ = ()
     is_secure = False
 
 
 class RoutingTable:
-    """The contacts around one id, in at most 160 buckets: the first four hold 240 contacts, all others 8."""
+    """Kademlia routing table of up to 160 buckets: 240 contacts in the first four together, then 8 each."""
 
     __slots__ = ("_buckets", "_contacts_per_host", "_own_key", "_spares", "own_id")
 
@@ -62,7 +67,8 @@ class RoutingTable:
         self._own_key = key_of(own_id)
         self._contacts_per_host = contacts_per_host
         self._buckets: list[list[Contact]] = []  # index: the number of leading bits shared with our id
-        self._spares: dict[int, tuple[NodeInfo, ...]] = {}  # by bucket index, if there are any; latest last
+        # The replacement caches: bucket index -> spare nodes, newest last. Empty caches are removed.
+        self._spares: dict[int, tuple[NodeInfo, ...]] = {}
 
     def __len__(self) -> int:
         return sum(map(len, self._buckets))
@@ -82,7 +88,7 @@ class RoutingTable:
     # --- updates ---------------------------------------------------------------------------------------
 
     def confirm(self, info: NodeInfo, now: float, rtt_s: float) -> None:
-        """Add or refresh ``info``, which has answered us, if there is room for it."""
+        """Refresh the contact of a node that has answered us, or add the node if there is room."""
         index = self._index(info.node_id)
         if index == ID_BITS:
             return
@@ -97,7 +103,7 @@ class RoutingTable:
                     contact.check_at = now + FRESH_S
                     return
                 if contact.is_good(now):
-                    return  # another node claims the same id
+                    return  # keep the live contact and ignore a second address that claims its id
                 bucket.remove(contact)
                 break
         if not self._admits(bucket, info):
@@ -114,7 +120,7 @@ class RoutingTable:
         self._drop_spare(index, info)
 
     def hear(self, info: NodeInfo) -> bool:
-        """Store a node that queried us or was reported to us as a spare; say whether to ping it."""
+        """Put an unverified node into the replacement cache; return True if it should be pinged."""
         bucket = self._bucket_of_stranger(info.node_id)
         if bucket is None:
             return False
@@ -122,12 +128,12 @@ class RoutingTable:
         return _has_place(bucket) and self._admits(bucket, info)
 
     def has_place(self, info: NodeInfo) -> bool:
-        """Return what ``hear`` would return, without storing the node."""
+        """Say whether the node is not a contact yet and its bucket could take it. Nothing is stored."""
         bucket = self._bucket_of_stranger(info.node_id)
         return bucket is not None and _has_place(bucket) and self._admits(bucket, info)
 
     def fail(self, info: NodeInfo, now: float) -> None:
-        """Count a timeout of ``info``. After three in a row, or one if there is a spare, it is removed."""
+        """Count a timeout. Remove the contact after three in a row, or at once if it has a replacement."""
         index, contact = self._index(info.node_id), self.find(info)
         self._drop_spare(index, info)
         if contact is not None:
@@ -143,7 +149,7 @@ class RoutingTable:
             self._buckets[self._index(info.node_id)].remove(contact)
 
     def move(self, own_id: DhtNodeId, now: float) -> None:
-        """Sort the contacts around our new id. Those that find no room are dropped."""
+        """Rebuild the buckets for our new node id, dropping contacts that are failing or no longer fit."""
         contacts = [contact for contact in self if not contact.failures]
         self.own_id, self._own_key = own_id, key_of(own_id)
         self._buckets, self._spares = [], {}
@@ -153,7 +159,7 @@ class RoutingTable:
     # --- queries ---------------------------------------------------------------------------------------
 
     def closest(self, key: int, count: int) -> list[Contact]:
-        """Return up to ``count`` contacts, closest to ``key`` first. Failing ones only fill up the list."""
+        """Return up to ``count`` contacts, closest to ``key`` first; those that timed out come last."""
         found: list[Contact] = []
         for dubious in (False, True):
             for group in self._groups(key):
@@ -165,11 +171,11 @@ class RoutingTable:
         return found
 
     def stalest(self) -> Contact | None:
-        """Return the contact whose check is due first."""
+        """Return the contact that is next due for a liveness ping."""
         return min(self, key=lambda contact: contact.check_at, default=None)
 
     def take_spare(self) -> NodeInfo | None:
-        """Remove and return the latest spare of the farthest bucket that has room."""
+        """Pop the newest node from the replacement cache of the farthest bucket that has room."""
         for index in sorted(self._spares):
             if index >= len(self._buckets) or len(self._buckets[index]) < BUCKET_SIZE:
                 spare = self._spares[index][-1]
@@ -258,7 +264,10 @@ def _has_place(bucket: list[Contact]) -> bool:
 
 
 def _loser(contacts: list[Contact], newcomer: Contact) -> Contact | None:
-    """Return the contact to replace: the most failing one, else an insecure one, else a slow one."""
+    """Return the contact that ``newcomer`` replaces, or None.
+
+    First choice is the contact with most timeouts, then a BEP 42 violator, then a much slower contact.
+    """
     worst = max(contacts, key=lambda contact: contact.failures)
     if worst.failures:
         return worst

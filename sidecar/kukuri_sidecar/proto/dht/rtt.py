@@ -13,8 +13,10 @@ from __future__ import annotations
 FIRST_TIMEOUT_S = 0.4
 MIN_TIMEOUT_S = 0.15
 MAX_TIMEOUT_S = 1.0
-VARIATIONS = 4.0  # RFC 6298
-MEMORY = 64  # the average covers about this many answers, which is two look-ups
+# The timeout is the smoothed RTT plus this multiple of the RTT variation (K in RFC 6298).
+VARIATIONS = 4.0
+# The moving average covers about this many RTT samples, as many as two look-ups produce.
+MEMORY = 64
 
 
 class RttEstimator:

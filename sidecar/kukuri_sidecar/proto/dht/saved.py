@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
-MAX_SAVED_NODES = 200  # per address family
+# Maximum number of nodes saved across a restart, per address family.
+MAX_SAVED_NODES = 200
 
 
 @dataclass(frozen=True, slots=True)
 class SavedNode:
-    """State for the next core, which queries these nodes before any bootstrap host."""
+    """Our node id and known good nodes, which are queried before any bootstrap host after a restart."""
 
     node_id: DhtNodeId
     nodes: tuple[NodeInfo, ...]

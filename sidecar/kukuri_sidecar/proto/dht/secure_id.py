@@ -16,7 +16,8 @@ from kukuri_sidecar.wire.ids import DhtNodeId
 BOUND_BITS = 21
 
 _MASK_V4 = 0x030F3FFF
-_MASK_V6 = 0x0103070F1F3F7FFF  # of the first 8 bytes
+# BEP 42 applies this mask to the first 8 bytes of an IPv6 address.
+_MASK_V6 = 0x0103070F1F3F7FFF
 _CASTAGNOLI = 0x82F63B78  # the CRC-32C polynomial, bits reversed
 
 

@@ -20,12 +20,13 @@ from kukuri_sidecar.wire.krpc import ErrorCode
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
 ITEM_S = 7_200.0  # BEP 44: items may expire after two hours
-PEER_S = 1_800.0  # as in other implementations; clients announce every 15 to 30 minutes
+# Lifetime of an announced peer, as in other implementations; clients announce every 15 to 30 minutes.
+PEER_S = 1_800.0
 SWEEP_S = 60.0
 
 
 class StoredItem(NamedTuple):
-    """A stored value. ``item`` is the signed item if it is mutable."""
+    """A stored BEP 44 value. ``item`` is the signed item for a mutable value, None for an immutable one."""
 
     value: Encoded
     item: MutableItem | None
@@ -33,7 +34,7 @@ class StoredItem(NamedTuple):
 
 
 class ItemStore:
-    """Items by target."""
+    """Stores BEP 44 items for other nodes, keyed by DHT target."""
 
     __slots__ = ("_items", "limit")
 
@@ -52,7 +53,7 @@ class ItemStore:
     def put_mutable(
         self, item: MutableItem, cas: int | None, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Store a genuine item, or return an error code. The same item again only extends its lifetime.
+        """Store a verified item, or return an error code. Storing the same item again renews its expiry.
 
         As in other implementations, ``cas`` is checked before the seq and ignored if nothing is stored.
         """
@@ -118,7 +119,7 @@ class PeerStore:
     def announce(
         self, info_hash: Target, peer: SocketAddr, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Store ``peer``, or return an error code. A full infohash loses its oldest announcement."""
+        """Store ``peer``, or return an error code. At the peer limit, evict the infohash's oldest peer."""
         if info_hash not in self._peers:
             while len(self._peers) >= self.max_infohashes or self._total >= self.max_peers:
                 if not self._peers or not self._lose_farthest(info_hash, own_id):
@@ -178,7 +179,7 @@ class PeerStore:
 
 
 class Storage:
-    """Both stores and their clean-up. The cores of both address families may share one."""
+    """The item store, the peer store and their expiry timer. The IPv4 and IPv6 nodes may share them."""
 
     __slots__ = ("_sweep_at", "items", "peers")
 

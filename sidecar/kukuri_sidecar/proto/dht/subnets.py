@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import ipaddress
 
-_LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")  # exempt in BEP 42, like 172.16/12
+# BEP 42 exempts these IPv4 ranges, and 172.16/12 below, from its node id rule.
+_LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
-_UNIQUE_LOCAL = 0xFC  # fc00::/7
+_UNIQUE_LOCAL = 0xFC  # first byte of the IPv6 unique local range fc00::/7
 _REGION_BITS = 2  # bits dropped from the first octet to get the /6, as in the Rust crate mainline
 
 
@@ -25,7 +26,7 @@ def is_local(host: str) -> bool:
 
 
 def is_usable(host: str) -> bool:
-    """Say whether a node can have the address ``host``: it must be unicast and not "this host"."""
+    """Say whether ``host`` is a unicast address outside 0.0.0.0/8, ``::`` and the IPv4-mapped range."""
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return not (ip.is_multicast or ip.is_unspecified or ip.ipv4_mapped)

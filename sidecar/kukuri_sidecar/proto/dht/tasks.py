@@ -1,4 +1,4 @@
-"""The purposes of look-ups: what each one asks, reads in the answers, and writes at the end."""
+"""The kinds of look-up: which query each sends, what it reads from answers and what it finally stores."""
 
 from __future__ import annotations
 
@@ -27,11 +27,12 @@ from kukuri_sidecar.wire.ids import Target
 from kukuri_sidecar.wire.mutable_item import MutableItem, immutable_target, mutable_target
 
 MAX_PEERS_PER_LOOKUP = 1_000
-MAX_VARIANTS_PER_LOOKUP = 64  # versions of one item; its author can store a different one at every node
+# Maximum number of reported versions of one item; its author could store a different version at every node.
+MAX_VARIANTS_PER_LOOKUP = 64
 
 
 class Task(Protocol):
-    """The purpose of a look-up."""
+    """The part of a look-up that depends on its kind: the query, answer handling and the final write."""
 
     target: Target
     is_writing: bool
@@ -40,7 +41,7 @@ class Task(Protocol):
     """Whether the policy allows the look-up to end now."""
 
     def question(self) -> krpc.Args:
-        """Return the query for every node."""
+        """Return the query that the look-up sends to each node."""
         ...
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
@@ -48,7 +49,7 @@ class Task(Protocol):
         ...
 
     def read(self, candidate: Candidate, response: krpc.Response) -> Notice | None:
-        """Process an answer; return what is new in it."""
+        """Process an answer; return a notice if it contains an item or peers not reported before."""
         ...
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
@@ -116,14 +117,17 @@ class ItemTask:
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """Return a ``get``, always with a seq: without one the crate mainline looks for immutable items."""
+        """Return a ``get`` query.
+
+        It always has a seq, because the Rust crate mainline otherwise looks only for immutable items.
+        """
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Query a node again that has a seq we want but sent no value.
+        """Return a follow-up ``get`` if the node reported a wanted sequence number but sent no value.
 
-        A sidecar withholds a large value until the token has validated our address. If the seq is 0, it may
-        be any node: it sent no value because the seq is not greater than the 0 in our query.
+        A sidecar withholds a large value until we validate our address by echoing its token. Any node
+        withholds an item with seq 0, because our first query asks for a seq greater than 0.
         """
         if response.value is not None or response.seq is None:
             return None
@@ -156,14 +160,14 @@ class ItemTask:
         return ItemFound(self._id, item, candidate.addr)
 
     def _is_news(self, item: MutableItem) -> bool:
-        """Say whether the policy wants this item, provided that it is genuine."""
+        """Say whether the item should be reported, assuming that its signature is valid."""
         if self._policy is Policy.EVERY:
             known = (item.seq, item.value) in self._variants
             return not known and len(self._variants) < MAX_VARIANTS_PER_LOOKUP
         return self._best is None or item.is_newer_than(self._best)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the put. It has ``cas`` only if the node stores an item, the case that BEP 44 defines."""
+        """Return the put query, with ``cas`` only if the node has an item (BEP 44 defines no other case)."""
         if self._put is None or candidate.token is None:
             return None
         cas = self._cas if candidate.item_seq is not None else None
@@ -190,7 +194,10 @@ class ValueTask:
         return krpc.Get(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Query again if the answer has a seq, by which a sidecar says that it withheld the value."""
+        """Return a follow-up ``get`` with the token if the answer has a seq but no value.
+
+        Such an answer comes from a sidecar that withholds the value until our address is validated.
+        """
         if self._put is not None or response.value is not None or response.seq is None:
             return None
         return krpc.Get(self.target, token=response.token)

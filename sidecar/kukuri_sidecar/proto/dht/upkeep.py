@@ -16,9 +16,12 @@ from kukuri_sidecar.wire.compact import NodeInfo
 
 WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
 JITTER = 0.1  # keeps nodes that started together from refreshing together
-RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0  # after a bootstrap that no node answered
-WARM_WALKS = 3  # look-ups into the farthest buckets, right after the first one
-CHECK_SPACING_S = 2.0  # between two pings, and between the first look-ups
+# Bounds of the backoff before retrying a bootstrap that no node answered.
+RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0
+# This many of the farthest buckets are refreshed right after the bootstrap.
+WARM_WALKS = 3
+# Pause between maintenance pings, and between the bucket refreshes that follow the bootstrap.
+CHECK_SPACING_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +45,7 @@ class CheckContact:
 
 @dataclass(frozen=True, slots=True)
 class Try:
-    """Ping a spare for which there is room."""
+    """Ping a node from the replacement cache, because its bucket has room for a new contact."""
 
     info: NodeInfo
 
@@ -71,7 +74,7 @@ class Upkeep:
         return min(self._home_at, self._into_at, self._check_at)
 
     def hurry(self, now: float) -> None:
-        """Check contacts and spares soon, because a contact failed or there is room for one."""
+        """Schedule the next maintenance ping soon, because a contact timed out or a bucket has room."""
         self._check_at = min(self._check_at, now + CHECK_SPACING_S)
 
     def due(self, table: RoutingTable, now: float) -> Chore | None:

@@ -1,7 +1,7 @@
 """The write phase of a put or an announce: sends the write to every chosen node, up to three times.
 
-Writes are retransmitted because a lost one means one copy less. Queries of a look-up are not: another node
-will do.
+Writes are retransmitted because each lost write costs a replica. A lost look-up query matters less, because
+another node can be queried instead.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MAX_SENDS = 3
 
 
 class WriteVerdict(Enum):
-    """The answer of one node."""
+    """Outcome of a put or an announce at one node."""
 
     STORED = auto()
     CONFLICT = auto()
@@ -30,7 +30,7 @@ class WriteVerdict(Enum):
 
 
 class Write:
-    """The write to one node."""
+    """State of a put or an announce that is sent to one node."""
 
     __slots__ = ("args", "candidate", "is_due", "open", "sends", "verdict")
 
@@ -53,7 +53,7 @@ class WriteRound:
     def __init__(self) -> None:
         self._writes: list[Write] = []
         self.wake_at = inf
-        """When a write that a send limit has delayed may be sent."""
+        """Earliest time at which a write delayed by the rate limits may be sent."""
 
     def __len__(self) -> int:
         return len(self._writes)
@@ -71,7 +71,10 @@ class WriteRound:
         return all(write.verdict is not None for write in self._writes)
 
     def advance(self, claim: Callable[[str], float], now: float) -> list[Write]:
-        """Return the writes to send now; the caller must send at once. ``claim`` as in ``Lookup.advance``."""
+        """Return the writes that the caller must send now.
+
+        ``claim`` returns when the rate limits allow a query to a host, and counts the query if that is now.
+        """
         chosen = []
         self.wake_at = inf
         for write in self._writes:
@@ -87,21 +90,21 @@ class WriteRound:
         return chosen
 
     def stored(self, write: Write) -> None:
-        """Process a success."""
+        """Record that the node accepted the write."""
         write.open -= 1
         write.verdict = WriteVerdict.STORED
         write.is_due = False
 
     def refused(self, write: Write, code: int) -> None:
-        """Process an error."""
+        """Record that the node answered the write with the KRPC error ``code``."""
         args, candidate = write.args, write.candidate
         same_seq = isinstance(args, krpc.PutMutableQuery) and candidate.item_seq == args.item.seq
         write.open -= 1
         write.is_due = False
         if write.verdict is WriteVerdict.STORED:
-            return  # only a repetition was refused: the first write was stored
+            return  # the node refused only a retransmission of a write that it had already stored
         if code == ErrorCode.SEQ_TOO_OLD and candidate.keeps_ours:
-            # Bittorrent-dht answers with this error when it already stores the same item..
+            # The bittorrent-dht library answers with this error when it already stores the same item.
             write.verdict = WriteVerdict.STORED
         elif code == ErrorCode.CAS_MISMATCH or (code == ErrorCode.SEQ_TOO_OLD and same_seq):
             write.verdict = WriteVerdict.CONFLICT
@@ -111,7 +114,7 @@ class WriteRound:
             write.verdict = WriteVerdict.REFUSED
 
     def slowed(self, write: Write) -> None:
-        """Send a write again that was not answered in time, up to three times in all."""
+        """Schedule the retransmission of an unanswered write, unless it was sent ``MAX_SENDS`` times."""
         write.is_due = write.verdict is None and write.sends < MAX_SENDS
 
     def died(self, write: Write) -> None:
@@ -121,7 +124,7 @@ class WriteRound:
             write.verdict = WriteVerdict.UNANSWERED
 
     def report(self) -> WriteReport:
-        """Count the results."""
+        """Return the number of writes with each outcome."""
         verdicts = [write.verdict for write in self._writes]
         return WriteReport(
             stored=verdicts.count(WriteVerdict.STORED),
