@@ -59,7 +59,7 @@ async def test_everybody_reaches_everybody_through_a_relay(relay: Relay) -> None
 
 
 async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
-    """We dial a Rust node through the relay; it announces its direct addresses inside the topic."""
+    """We dial a Rust node through the relay; it announces its direct addresses."""
     async with (
         iroh_relay() as url,
         rust_peer(relay=url) as rust,
@@ -67,7 +67,8 @@ async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
     ):
         await rust.join(TOPIC)
         ticket = relayed(rust.endpoint_id, url)
-        assert (await ours.call("peer.connect", peer=ticket))["path"] == "relay"
+        await ours.call("peer.connect", peer=ticket)
+        await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="relay")
         await ours.join(TOPIC, ticket)
         await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="direct")
         await ours.wait("topic.state", state="joined")

@@ -37,6 +37,7 @@ class SimConnection:
         self.established_at = anyio.current_time()
         self.rtt_s = 2 * LATENCY_S
         self.path = "direct"
+        self.is_iroh = False
         self.heard_at = inf
         self.is_closed = False
         self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
@@ -56,6 +57,9 @@ class SimConnection:
         self._is_hasty = True
 
     def try_addresses(self, addresses: Sequence[SocketAddr], *, is_mutual: bool = False) -> None:
+        """Do nothing: simulated connections never migrate."""
+
+    def stop_probing(self) -> None:
         """Do nothing: simulated connections never migrate."""
 
     def send_note(self, data: bytes) -> None:

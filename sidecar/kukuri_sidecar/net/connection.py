@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Literal, Protocol, cast
+
+import anyio
 
 from kukuri_sidecar.net.relay_paths import is_relayed
 from kukuri_sidecar.proto.quic.connection import ConnectionCore
@@ -43,6 +45,9 @@ class Driver(Protocol):
     def usable(self, addresses: Iterable[SocketAddr]) -> list[SocketAddr]:
         """Return the addresses that can be reached, without duplicates."""
 
+    def relay_url(self, address: tuple[str, int]) -> str | None:
+        """Return the relay that a virtual address leads through."""
+
 
 class Connection:
     """An authenticated connection; live until its user's ``closed`` is called."""
@@ -73,6 +78,26 @@ class Connection:
     def established_at(self) -> float:
         """When it was established, on the loop's clock."""
         return self._core.established_at
+
+    @property
+    def dialled_at(self) -> float:
+        """When our dial began, on the loop's clock; -inf if the peer dialled us."""
+        return self._core.dialled_at
+
+    @property
+    def is_iroh(self) -> bool:
+        """Return whether the peer's transport parameters are those of a plain iroh node."""
+        return self._core.is_iroh
+
+    @property
+    def announced(self) -> tuple[SocketAddr, ...]:
+        """The addresses that an iroh node that we dialled has named as its own; unverified."""
+        return self._core.announced
+
+    @property
+    def relay_url(self) -> str | None:
+        """The relay that datagrams travel through at present, if any."""
+        return self._endpoint.relay_url(self._core.address)
 
     @property
     def address(self) -> SocketAddr | None:
@@ -163,9 +188,21 @@ class Connection:
         ``is_mutual``: the peer tries our addresses at the same time, and the dialled side sends pings to open
         its NAT.
         """
-        if not self.is_closed:
+        if self.is_iroh:
+            self.probe(addresses)
+        elif not self.is_closed:
             self._core.try_paths(self._endpoint.usable(addresses), is_mutual=is_mutual)
             self._endpoint.wake()
+
+    def probe(self, addresses: Iterable[SocketAddr], *, own: Sequence[SocketAddr] = ()) -> None:
+        """Like ``try_addresses``, for an iroh node that we dialled; it is asked to probe ``own`` too."""
+        if not self.is_closed:
+            self._core.probe(self._endpoint.usable(addresses), anyio.current_time(), own=own)
+            self._endpoint.wake()
+
+    def stop_probing(self) -> None:
+        """End what ``probe`` has begun."""
+        self._core.stop_probing()
 
     def send_note(self, data: bytes) -> None:
         """Send a short note beside the streams. It can get lost, and a plain iroh node never reads it."""

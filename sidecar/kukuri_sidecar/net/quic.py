@@ -35,6 +35,7 @@ from kukuri_sidecar.proto.quic.connection import ConnectionCore, Phase
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.endpoint import EndpointCore
 from kukuri_sidecar.proto.quic.events import (
+    AddressesAnnounced,
     Closed,
     ConnectionLost,
     DialFailed,
@@ -137,6 +138,7 @@ class QuicEndpoint:
         ``other_datagrams`` gets what is not QUIC (``demux.classify``); without it such datagrams are dropped.
         """
         self.dials = DialCounters()
+        self.on_announced: Callable[[Connection], None] = lambda _: None  # ``announced`` has a new address
         self._config = config
         self._accept = accept
         self._other_datagrams = other_datagrams
@@ -298,6 +300,11 @@ class QuicEndpoint:
         relays = self._carriers.relays
         return relays.address(url, endpoint_id) if relays else None
 
+    def relay_url(self, address: tuple[str, int]) -> str | None:
+        """Return the relay that a virtual address leads through."""
+        relays = self._carriers.relays
+        return relays.url_of(address) if relays else None
+
     def is_answered(self, endpoint_id: EndpointId) -> bool:
         """Return whether any address has answered a dial of ``endpoint_id`` that is in progress."""
         return any(core.peer == endpoint_id and core.is_answered for core in self._dials)
@@ -418,6 +425,8 @@ class QuicEndpoint:
                     connection.user.stream_stopped(connection, event.stream_id, event.code)
                 case Moved():
                     self._moved(connection)
+                case AddressesAnnounced():
+                    self.on_announced(connection)
                 case NoteReceived():
                     self._noted(connection, event.data)
                 case Closed():

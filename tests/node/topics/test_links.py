@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import permutations
+from math import inf
 from typing import cast
 
 import pytest
@@ -21,6 +22,8 @@ class FakeConnection:
     inbound: bool
     established_at: float
     is_closed: bool = False
+    is_iroh: bool = False
+    dialled_at: float = -inf
 
 
 @dataclass(eq=False)
@@ -87,6 +90,20 @@ def test_when_the_written_one_is_gone_the_newest_open_spare_is_its_heir() -> Non
     assert links.remove(second)
     assert links.get(GREATER) is None
     assert links.peers == ()
+
+
+@pytest.mark.parametrize(
+    ("is_iroh", "dialled_at", "replaces"), [(True, 0.1, True), (True, -0.1, False), (False, 0.1, False)]
+)
+def test_a_dial_back_to_an_iroh_node_is_no_simultaneous_dial(
+    is_iroh: bool, dialled_at: float, replaces: bool
+) -> None:
+    links = Links(GREATER)
+    old, new = link(LESSER, inbound=True), link(LESSER, inbound=False, at=0.3)
+    new.connection.is_iroh, new.connection.dialled_at = is_iroh, dialled_at
+    links.add(old)
+    assert links.add(new) is (old if replaces else new)
+    assert links.is_outdated(old) is replaces
 
 
 def test_a_closed_spare_is_no_heir() -> None:

@@ -4,11 +4,10 @@
 of a peer at once, ``searches`` looks up missing addresses, ``eviction`` keeps the pool within its size.
 
 ``path_upgrades`` looks for a better path while a connection lives, for instance a direct one instead of a
-relay: the side that dialled pings the peer at other addresses and migrates to the first that answers. A Rust
-node that dialled us cannot be moved, so we dial the address that it publishes and the new connection replaces
-the old one. ``hole_puncher`` lets two sidecars behind NATs, connected by a relay, tell each other their
-addresses and ping them at the same moment, so that both NATs let the other side in. Rust nodes need multipath
-QUIC for that, so such a pair stays on the relay.
+relay: the side that dialled pings the peer at other addresses and migrates to the first that answers.
+``hole_puncher`` lets two peers behind NATs, connected by a relay, tell each other their addresses and ping
+them at the same moment, so that both NATs let the other side in. A connection that a Rust node dialled cannot
+be moved, so ``dial_back`` replaces it by one that we dial.
 
 ``reputation`` combines bans, earned by floods, malformed frames and announcements without a payload, with the
 application's opinion (``opinions``). Loss and silence are never held against a peer.

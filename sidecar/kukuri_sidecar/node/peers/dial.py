@@ -41,11 +41,13 @@ class Dial:
         *,
         prefers_relays: bool = False,
         by_relay: bool = True,
+        only_relay: str | None = None,
     ) -> None:
         self.done = anyio.Event()
         self.scope = anyio.CancelScope()
         self.is_given_up = False
         self.by_relay = by_relay
+        self.only_relay = only_relay
         self._endpoint_id = endpoint_id
         self._endpoint = endpoint
         self._rate_limit = rate_limit
@@ -99,7 +101,7 @@ class Dial:
 
     def add(self, host: HostPort, *, is_trusted: bool) -> None:
         """Add an address to the running dial; does nothing before ``run`` or after its end."""
-        if self._tasks is None:
+        if self._tasks is None or self.only_relay:
             return
         with suppress(ValueError):
             address = SocketAddr(str(ipaddress.ip_address(host.host)), host.port)

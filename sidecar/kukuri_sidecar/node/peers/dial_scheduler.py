@@ -91,17 +91,29 @@ class DialScheduler:
         """Return the bound: name -> (used, limit)."""
         return {"parallel_dials": (self._slots.borrowed_tokens if self._slots else 0, MAX_PARALLEL_DIALS)}
 
-    def start(self, endpoint_id: EndpointId, peer: PeerRecord, *, by_relay: bool = True) -> Dial:
+    def start(
+        self,
+        endpoint_id: EndpointId,
+        peer: PeerRecord,
+        *,
+        by_relay: bool = True,
+        only_relay: str | None = None,
+    ) -> Dial:
         """Dial a peer that is not being dialled yet; ``unreachable`` is called if that fails.
 
         ``by_relay=False`` tries only known direct addresses, for a peer that is already connected through a
-        relay.
+        relay. ``only_relay`` is the URL of the relay to use instead of everything known.
         """
         assert self._tasks is not None  # noqa: S101 - open() comes first
         assert self.endpoint is not None  # noqa: S101
         prefers_relays = self._config.relay.mode == "prefer"
         peer.dial = dial = Dial(
-            endpoint_id, self.endpoint, self._rate_limit, prefers_relays=prefers_relays, by_relay=by_relay
+            endpoint_id,
+            self.endpoint,
+            self._rate_limit,
+            prefers_relays=prefers_relays,
+            by_relay=by_relay,
+            only_relay=only_relay,
         )
         before = peer.connections[-1:]
         self._tasks.start_soon(
@@ -237,9 +249,11 @@ class DialScheduler:
         async with self._slots:
             if is_here():
                 return None
-            can_search = dial.by_relay and self._searches.may_begin(peer)
+            can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)
             hosts = self._book.hosts(endpoint_id) if self._config.relay.mode != "only" else ()
             relays = self._book.relays(endpoint_id) if self._config.relay.mode != "disabled" else ()
+            if dial.only_relay:
+                relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
                 raise NoAddresses("nothing dialable is known for this peer", source_errors={})
             if not peer.connections:  # else the dial is for another path to a connected peer

@@ -1,5 +1,6 @@
-"""Hole punching: two sidecars that share only a relay exchange addresses and ping each other simultaneously.
+"""Hole punching: two peers that share only a relay exchange addresses and ping each other simultaneously.
 
+Sidecars do so by notes (``proto.quic.punching``), plain iroh nodes by frames (``proto.quic.migration``).
 Only the side that dialled can migrate a connection (RFC 9000 section 9), so only that side starts. Nothing is
 sent, and no address disclosed, unless ``relay.mode`` is ``fallback`` and ``gossip.announce_capabilities`` is
 on.
@@ -42,17 +43,28 @@ class HolePuncher:
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration."""
-        self._is_on = config.relay.mode == "fallback" and config.gossip.announce_capabilities
-        if not self._is_on:
+        self.is_on = config.relay.mode == "fallback" and config.gossip.announce_capabilities
+        if not self.is_on:
             for connection in list(self._punchings):
+                connection.stop_probing()
                 self.end(connection)
 
     def begin(self, connection: Connection) -> None:
         """Look for a direct path to a peer that we dialled through a relay."""
-        if self._is_on and connection.path == "relay":
+        if self.is_on and connection.path == "relay":
             self._look_in_mirrors()
             punching = self._punchings.setdefault(connection, Punching())
-            self._take(connection, punching.begin(anyio.current_time()))
+            now = anyio.current_time()
+            if not connection.is_iroh:
+                self._take(connection, punching.begin(now))
+            elif connection.announced:
+                connection.probe(self._allowed(connection.announced, now), own=self._ours())
+
+    def announced(self, connection: Connection) -> None:
+        """Start over, because a plain iroh node has named a new address."""
+        punching = self._punchings.get(connection)
+        if punching and punching.may_be_asked(anyio.current_time()):
+            self.begin(connection)
 
     def end(self, connection: Connection) -> None:
         """Stop, because the connection has a direct path now or has closed."""
@@ -61,7 +73,9 @@ class HolePuncher:
             self._timer_queue.cancel((self, connection))
 
     def is_mutual(self, connection: Connection) -> bool:
-        """Return whether the peer takes part, as every sidecar does that has hole punching enabled."""
+        """Return whether the peer takes part, as iroh nodes do and sidecars that have it enabled."""
+        if connection.is_iroh:
+            return self.is_on
         punching = self._punchings.get(connection)
         return punching is not None and punching.is_mutual
 
@@ -73,7 +87,7 @@ class HolePuncher:
 
     def noted(self, connection: Connection, data: bytes) -> None:
         """Handle a QUIC datagram with a peer's addresses; a false one costs a few pings at most."""
-        if not self._is_on:
+        if not self.is_on or connection.is_iroh:
             return
         try:
             message = decode_whereabouts(data)
@@ -85,11 +99,15 @@ class HolePuncher:
         now = anyio.current_time()
         punching = self._punchings.setdefault(connection, Punching())
         if message.is_answer:
-            self._take(connection, punching.answered(message.number, self._allowed(message, now), now))
+            self._take(
+                connection, punching.answered(message.number, self._allowed(message.addresses, now), now)
+            )
         elif punching.may_be_asked(now):
             if connection.inbound:
                 self._look_in_mirrors()
-                self._take(connection, punching.asked(message.number, self._allowed(message, now), now))
+                self._take(
+                    connection, punching.asked(message.number, self._allowed(message.addresses, now), now)
+                )
             else:
                 self.begin(connection)
 
@@ -115,13 +133,15 @@ class HolePuncher:
             )
 
     def _say(self, connection: Connection, step: SendAddresses) -> None:
-        addresses = tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
-        message = HolePunchMessage(step.number, step.is_answer, None, addresses)
+        message = HolePunchMessage(step.number, step.is_answer, None, self._ours())
         connection.send_note(encode_whereabouts(message))
 
-    def _allowed(self, message: HolePunchMessage, now: float) -> tuple[SocketAddr, ...]:
+    def _ours(self) -> tuple[SocketAddr, ...]:
+        return tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
+
+    def _allowed(self, named: Iterable[SocketAddr], now: float) -> tuple[SocketAddr, ...]:
         """Return the addresses that may be pinged: rate limited, and no private ones of foreign networks."""
-        addresses = worth_a_dial(message.addresses, self.own_addresses())
+        addresses = worth_a_dial(named, self.own_addresses())
         hosts = {
             host: self._rate_limit.may(host, now) for host in dict.fromkeys(one.host for one in addresses)
         }

@@ -109,7 +109,7 @@ class PathUpgrades:
             connection.try_addresses(address for address in relays if address)
 
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
-        """Dial a plain iroh node that reached us through a relay, since it would never leave the relay.
+        """Dial the known addresses of a peer that reached us through a relay, if no holes are punched.
 
         The dial starts so late that neither side takes it for a simultaneous one (``node.topics.links``).
         """

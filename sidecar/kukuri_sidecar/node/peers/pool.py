@@ -24,6 +24,7 @@ from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
 from kukuri_sidecar.node.peers.admission import PeerAdmission
+from kukuri_sidecar.node.peers.dial_back import DialBack
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
@@ -96,11 +97,13 @@ class PeerPool(Service):
             established=self._established,
             announce=self._announce,
         )
+        self._dial_back = DialBack(self._peers, self._dials, self._punches, context.timer_queue)
         self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
         self._user_for: Callable[[Connection], ConnectionUser] = _nobody
         self._topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
         self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
         self.admission.registry = providers
+        transport.endpoint.on_announced = self._punches.announced
         transport.accept = self.accepted
         transport.connection_moved.connect(self.moved)
         transport.note_received.connect(self.noted)
@@ -471,6 +474,7 @@ class PeerPool(Service):
         for spare in peer.connections[: -1 - MAX_SPARE_CONNECTIONS]:
             spare.close(0, "superseded")
         self._upgrades.established(connection)
+        self._dial_back.established(connection)
         if first:
             self.reputation.conduct.connected(endpoint_id, anyio.current_time())
             peer.connected_ms = self._wall_ms()
@@ -484,6 +488,7 @@ class PeerPool(Service):
     def lost(self, connection: Connection, reason: ConnectionLost) -> None:
         """Record that a connection closed; its user calls this exactly once."""
         self._punches.end(connection)
+        self._dial_back.lost(connection)
         peer = self._peers.get(connection.peer)
         if peer is None or connection not in peer.connections:
             return

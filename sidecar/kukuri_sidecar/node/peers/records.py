@@ -41,6 +41,15 @@ PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
 """At most ``MAX_RECORDS``, unless more peers are connected or being dialled."""
 
 
+def supersedes(new: Connection, old: Connection) -> bool:
+    """Return whether the peer, too, takes ``new`` for the successor of ``old``, not for a simultaneous dial.
+
+    A plain iroh node always sends on its newest connection, so for it only the order has to be certain.
+    """
+    is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
+    return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S
+
+
 def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
     """Return the peer's record; a new one replaces the oldest idle one when there are too many.
 

@@ -7,7 +7,7 @@ the one that the lower endpoint id dialled.
 
 from __future__ import annotations
 
-from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S
+from kukuri_sidecar.node.peers.records import supersedes
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -50,7 +50,7 @@ class Links:
     def is_outdated(self, link: GossipLink) -> bool:
         """Return whether a spare is so much older than the sending link that its peer no longer uses it."""
         written = self._written.get(link.peer)
-        return self.is_spare(link) and written is not None and _is_later(written, link)
+        return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
         """Add a new link; return the one that became a spare by it, perhaps the new one itself."""
@@ -84,8 +84,4 @@ class Links:
         later, earlier = new.connection, old.connection
         if earlier.is_closed or old.is_finishing or later.inbound == earlier.inbound:
             return True
-        return _is_later(new, old) or later.inbound == (new.peer < self._own_id)
-
-
-def _is_later(new: GossipLink, old: GossipLink) -> bool:
-    return new.connection.established_at > old.connection.established_at + SIMULTANEOUS_S
+        return supersedes(later, earlier) or later.inbound == (new.peer < self._own_id)

@@ -11,6 +11,7 @@ of connections with limits on half-open ones, Retry, stateless resets, and dials
 once. Closed connections are freed explicitly, because garbage collection is too slow during a flood.
 ``fast_receive``, ``fast_send`` and ``fast_acks`` handle runs of the frequent packets at a fifth of the cost
 and pass everything else to aioquic before any state has changed; tests feed both the same packets.
+``multipath`` and ``migration`` speak enough of iroh's extensions to reach a plain iroh node behind a NAT.
 """
 
 from functools import cache

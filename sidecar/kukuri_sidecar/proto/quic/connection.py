@@ -28,9 +28,9 @@ from kukuri_sidecar.errors import (
     SidecarError,
 )
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.quic.bounded import BoundedConnection
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import (
+    AddressesAnnounced,
     ConnectionLost,
     Established,
     LossKind,
@@ -44,6 +44,8 @@ from kukuri_sidecar.proto.quic.events import (
 )
 from kukuri_sidecar.proto.quic.fast_receive import StreamRun
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.migration import Migration
+from kukuri_sidecar.proto.quic.multipath import AddressAdded, MultipathConnection
 from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, VIRTUAL, Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -127,6 +129,7 @@ class ConnectionCore:
         "_is_reset",
         "_keep_alive_s",
         "_local_close",
+        "_migration",
         "_paths",
         "_pinged_at",
         "_quic",
@@ -137,6 +140,7 @@ class ConnectionCore:
         "_table",
         "alpn",
         "cids",
+        "dialled_at",
         "due",
         "established_at",
         "inbound",
@@ -147,7 +151,7 @@ class ConnectionCore:
     def __init__(
         self,
         table: Table,
-        quic: BoundedConnection,
+        quic: MultipathConnection,
         *,
         deadline: float,
         peer: EndpointId | None = None,
@@ -158,6 +162,7 @@ class ConnectionCore:
         self.peer = peer
         self.alpn = alpn
         self.phase = Phase.HANDSHAKING
+        self.dialled_at = -inf
         self.established_at = inf
         self.due = inf
         self.cids: dict[bytes, None] = {}
@@ -165,6 +170,7 @@ class ConnectionCore:
         self._quic = quic
         self._deadline = deadline
         self._paths = paths
+        self._migration: Migration | None = None  # for an iroh node that we dialled, from the first probe on
         self._responder: Address | None = None
         self._shown_address: Address | None = None
         self._answered_at = inf
@@ -185,10 +191,10 @@ class ConnectionCore:
 
     def receive(self, run: Sequence[bytes], address: Address, now: float) -> None:
         """Handle successive datagrams from one address; never raises."""
-        paths = self._paths
+        paths, migration = self._paths, self._migration
         sender = address
         if paths is not None:
-            if not paths.accepts(address):
+            if not paths.accepts(address) and not (migration and migration.is_listening(now)):
                 self._table.counters.foreign_address += len(run)
                 return
             sender = VIRTUAL
@@ -201,7 +207,9 @@ class ConnectionCore:
             self._responder = self._responder or address
             self._break()
             return
-        if may_move and paths is not None and quic.newest_packet > newest and paths.move(address):
+        if migration is not None:
+            migration.received(address, now)
+        elif may_move and paths is not None and quic.newest_packet > newest and paths.move(address):
             quic.path_changed()  # an authentic datagram came from the new address
         if self.phase is Phase.HANDSHAKING and paths is not None:
             if self._responder is None and quic.is_answered:
@@ -239,6 +247,8 @@ class ConnectionCore:
                     out.append(NoteReceived(self, event.data))
                 else:
                     self._table.counters.datagram_frames += 1
+            elif type(event) is AddressAdded and self.phase is Phase.LIVE:
+                out.append(AddressesAnnounced(self))
         if self.phase is Phase.HANDSHAKING and quic.is_confirmed and quic.close_event is None:
             self._establish(now)
         if self.phase is Phase.LIVE and self.address != self._shown_address:
@@ -286,7 +296,11 @@ class ConnectionCore:
             quic.request_key_update()
             self._rekey_at += self._table.limits.key_update_packets
         trials: list[Datagram] = []
+        probes: Sequence[Datagram] = ()
+        migration = self._migration
         try:
+            if migration is not None and now >= migration.due and quic.close_event is None:
+                probes = migration.transmit(now)
             flight = quic.datagrams_to_send(now)
             for address in self._untold() if quic.close_event is None else ():
                 quic.send_ping(0)
@@ -314,9 +328,11 @@ class ConnectionCore:
             if timer >= self._rests_until:
                 self._rests_until = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._rests_until)
-        if quic.has_events:  # new connection ids that this flight announces
+        if migration is not None:
+            self.due = min(self.due, migration.due)
+        if quic.has_events or probes:  # new connection ids that this flight announces, or a move back
             self.collect(now)
-        return (flight if self._paths is None else self._paths.route(flight)) + trials
+        return flight + trials if self._paths is None else [*probes, *self._paths.route(flight), *trials]
 
     @property
     def handshake_ends_at(self) -> float:
@@ -328,7 +344,7 @@ class ConnectionCore:
         """Return whether the connection has ended and its last datagrams were handed out."""
         return self._is_broken or (self._quic.close_event is not None and not self._quic.is_close_pending)
 
-    def restart(self, quic: BoundedConnection) -> None:
+    def restart(self, quic: MultipathConnection) -> None:
         """Start another attempt of a failed dial, without the candidate that made the last one fail."""
         self._quic.release()
         self._quic = quic
@@ -531,6 +547,33 @@ class ConnectionCore:
         elif is_mutual:
             self._calls = [one for one in dict.fromkeys(addresses) if one != self.address][:MAX_TRIALS]
         self._touch()
+
+    @property
+    def is_iroh(self) -> bool:
+        """Return whether the peer's transport parameters are those of a plain iroh node."""
+        return self._quic.is_iroh
+
+    @property
+    def announced(self) -> tuple[SocketAddr, ...]:
+        """The addresses that an iroh node that we dialled has named as its own; unverified."""
+        return tuple(self._quic.announced.values()) if self.is_iroh and not self.inbound else ()
+
+    def probe(self, addresses: Iterable[Address], now: float, *, own: Sequence[SocketAddr] = ()) -> None:
+        """Like ``try_paths``, for an iroh node that we dialled; it is asked to probe ``own`` meanwhile."""
+        if self.phase is not Phase.LIVE or self.is_closed or self._paths is None or not self.is_iroh:
+            return
+        if self._migration is None:
+            key = self._table.rng.getrandbits(128).to_bytes(16, "big")
+            self._migration = Migration(self._quic, self._paths, self.address, key)
+        self._migration.probe(addresses, now)
+        if own:
+            self._migration.invite(own, now)
+        self._touch()
+
+    def stop_probing(self) -> None:
+        """End what ``probe`` has begun."""
+        if self._migration is not None:
+            self._migration.stop_probing()
 
     def send_note(self, data: bytes) -> None:
         """Send a note of up to ``MAX_NOTE_BYTES`` beside the streams (RFC 9221); it can get lost."""

@@ -18,7 +18,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.quic import congestion, rpk
 from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback, prefix_of
-from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES, BoundedConnection
+from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES
 from kukuri_sidecar.proto.quic.connection import (
     KEEP_ALIVE_JITTER,
     ClosedConnection,
@@ -32,6 +32,7 @@ from kukuri_sidecar.proto.quic.events import Closed, DialFailed, LossKind, QuicE
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
 from kukuri_sidecar.proto.quic.library import silence_library_log
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import is_mapped
 from kukuri_sidecar.wire.ids import EndpointId
@@ -67,7 +68,7 @@ class EndpointCore:
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
-        self._connection_class = FastConnection if limits.has_fast_paths else BoundedConnection
+        self._connection_class = FastConnection if limits.has_fast_paths else MultipathConnection
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
@@ -170,6 +171,7 @@ class EndpointCore:
         paths = DialPaths(candidates, limits.max_candidates)
         quic = self._client(peer, alpn, now)
         connection = ConnectionCore(self._table, quic, deadline=deadline, peer=peer, alpn=alpn, paths=paths)
+        connection.dialled_at = now
         connection.add_cid(quic.host_cid)
         self.connections[connection] = None
         self._table.dials[connection] = None
@@ -344,7 +346,7 @@ class EndpointCore:
             connection for connection in self.live if connection.inbound and is_mapped(connection.address[0])
         ]
 
-    def _client(self, peer: EndpointId | None, alpn: str, now: float) -> BoundedConnection:
+    def _client(self, peer: EndpointId | None, alpn: str, now: float) -> MultipathConnection:
         configuration = self._clients.get(alpn)
         if configuration is None:
             configuration = self._clients[alpn] = rpk.configuration(

@@ -90,6 +90,13 @@ class Moved:
 
 
 @dataclass(frozen=True, slots=True)
+class AddressesAnnounced:
+    """An iroh node that we dialled has named a new address of its own."""
+
+    connection: ConnectionCore
+
+
+@dataclass(frozen=True, slots=True)
 class NoteReceived:
     """The peer sent a note beside the streams, of up to ``MAX_NOTE_BYTES``. Notes can get lost."""
 
@@ -113,6 +120,7 @@ QuicEvent = (
     | StreamStopped
     | Progressed
     | Moved
+    | AddressesAnnounced
     | NoteReceived
     | Closed
 )

@@ -23,7 +23,7 @@ from aioquic.quic.recovery import MAX_ACK_RANGES
 from aioquic.tls import Epoch
 from cryptography.exceptions import InvalidTag
 
-from kukuri_sidecar.proto.quic.bounded import BoundedConnection
+from kukuri_sidecar.proto.quic.multipath import PATH_0_ACK, MultipathConnection
 
 if TYPE_CHECKING:
     from aioquic.quic.connection import QuicNetworkPath
@@ -81,7 +81,7 @@ def header_masks(protection: Any, samples: Iterable[bytes]) -> bytes:
     return masks
 
 
-class FastReceive(BoundedConnection):
+class FastReceive(MultipathConnection):
     """Overrides ``receive_datagram``, ``receive_run`` and, for its own delays, ``acknowledge_late``."""
 
     _receiving: Any = None  # Any: aioquic's keys and packet space of 1-RTT, once the handshake is confirmed
@@ -130,9 +130,16 @@ class FastReceive(BoundedConnection):
         while at < len(run):
             reached = self._take_packets(run, at, masks, addr, now)
             if reached == at:
-                super().receive_datagram(run[at], addr, now)
+                self._take_slowly(run[at], addr, now)
                 reached += 1
             at = reached
+
+    def _take_slowly(self, data: bytes, addr: Any, now: float) -> None:
+        newest = self._space.largest_received_packet
+        super().receive_datagram(data, addr, now)
+        # The fast path knows one connection id, and aioquic follows the peer to another one only as a server.
+        if self._is_client and self._space.largest_received_packet > newest and not data[0] & 0x80:
+            self.host_cid = data[1 : 1 + len(self.host_cid)]
 
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
         """Process packets from index ``at`` on, up to one that needs aioquic or may have changed our state.
@@ -311,9 +318,15 @@ class FastReceive(BoundedConnection):
     def _take_others(self, plain: bytes, at: int, path: QuicNetworkPath, now: float) -> bool:
         """Process the frames of a packet from ``at`` on; return whether it needs an acknowledgement."""
         is_eliciting = at > 0
-        while at < len(plain) and plain[at] == ACK:
+        while at < len(plain):
+            if plain[at] == ACK:
+                body_at = at + 1
+            elif self._is_multipath and plain.startswith(PATH_0_ACK, at):
+                body_at = at + 2
+            else:
+                break
             buffer = Buffer(data=plain)
-            buffer.seek(at + 1)
+            buffer.seek(body_at)
             try:
                 self._handle_ack_frame(self._context(path, now), ACK, buffer)
             except BufferReadError:  # truncated: aioquic reports the error

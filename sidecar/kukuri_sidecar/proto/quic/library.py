@@ -14,7 +14,7 @@ from typing import Any
 from aioquic import _crypto, tls
 from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery, stream
 
-# Overridden in bounded.py, rpk.py and fast_send.py; each comment says what for.
+# Overridden in bounded.py, multipath.py, rpk.py and fast_send.py; each comment says what for.
 _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._initialize": "0f14f921818841fe",  # raw keys instead of X.509
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",  # reports acknowledgements and their delay
@@ -23,7 +23,10 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",  # reports it after our FIN too
     "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",  # 256 ranges; acknowledges a FIN at once
     "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",  # notices a lost connection id
+    "QuicConnection._parse_transport_parameters": "935255367c42f69c",  # reads the offer of multipath
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # reset tokens that survive a restart
+    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",  # our limits, token and multipath
+    "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",  # REACH_OUT; a window of 0 grants nothing
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",  # credit follows consumption
     "Context._set_peer_certificate": "492eec334d44a975",  # parses and checks the raw key
     "Context._server_handle_certificate": "bb479a368cd22382",  # refuses a client without a key
@@ -38,8 +41,8 @@ _RELIED_ON: dict[str, str] = {
     "QuicConnection._close_end": "7e32d95840a68634",  # TERMINATED keeps the close event
     "QuicConnection._get_or_create_stream": "aee09c84cd0da114",  # enforces our stream limits
     "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",  # confirms a client's handshake
-    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",  # announces our limits and token
-    "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",  # a window of 0 grants no credit
+    "QuicConnection._handle_new_connection_id_frame": "8a802ee5e62d1e3f",  # reads the multipath form too
+    "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",  # reads the multipath form too
     "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",  # works with our SentPacket and Pacer
     "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",  # the highest offset becomes the final size
     "QuicStreamSender.on_data_delivery": "3ee0450b885bb875",  # accepts joined ranges
@@ -55,7 +58,7 @@ _BYPASSED: dict[str, str] = {
     "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",  # _take_packets, _record
     "QuicConnection.datagrams_to_send": "5990def33ef4e27d",  # datagrams_to_send
     "QuicConnection.get_timer": "53338a53f5b2ccf2",  # get_timer
-    "QuicConnection._payload_received": "1acd0a264a3dc653",  # _take_others
+    "QuicConnection._payload_received": "1acd0a264a3dc653",  # _take_others; overridden for PATH_ACK
     "QuicConnection._write_application": "735954792c67a335",  # _streams_to_serve, _fly
     "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",  # _ack
     "QuicConnection._write_stream_frame": "52d99e48a22cad83",  # _cut

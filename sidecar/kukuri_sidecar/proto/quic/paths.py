@@ -76,12 +76,17 @@ class DialPaths:
         is_new = self.is_open and address != self.selected and address not in self.candidates
         if not is_new and address not in self._trials:
             return False
+        self.select(address)
+        return True
+
+    def select(self, address: Address) -> None:
+        """Send to ``address`` from now on."""
         if self.selected is not None and self.selected not in self.candidates:
             self.candidates.append(self.selected)  # late packets may still come from there
+            del self.candidates[: -self._bound]
         self.selected = address
         self._trials.clear()
         self.is_open = False
-        return True
 
     def route(self, flight: Sequence[tuple[bytes, Address]]) -> list[Datagram]:
         """Return the datagrams of ``flight`` with their real destinations."""

@@ -1,0 +1,51 @@
+"""Dials back a plain iroh node that reached us through a relay.
+
+Such a node leaves a relay only by opening a second path, which we do not offer. But it sends on its newest
+connection, and one that we dialled we can move to a direct path (``hole_puncher``).
+"""
+
+from __future__ import annotations
+
+import anyio
+
+from kukuri_sidecar.net.connection import Connection
+from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
+from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
+from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
+from kukuri_sidecar.node.timer_queue import TimerQueue
+
+FIRST_PAUSE_S = 0.25  # the peer's gossip must have taken its own connection before ours arrives
+LONGEST_PAUSE_S = 300.0  # the pause doubles after every attempt
+
+
+class DialBack:
+    """One timer for each such connection, until a newer one has replaced it."""
+
+    def __init__(
+        self, records: PeerRecords, dials: DialScheduler, punches: HolePuncher, timer_queue: TimerQueue
+    ) -> None:
+        self._records = records
+        self._dials = dials
+        self._punches = punches
+        self._timer_queue = timer_queue
+
+    def established(self, connection: Connection) -> None:
+        """Plan the dial if the new connection needs one."""
+        if connection.inbound and connection.path == "relay" and connection.is_iroh:
+            self._plan(connection, FIRST_PAUSE_S)
+
+    def lost(self, connection: Connection) -> None:
+        """Forget a closed connection."""
+        self._timer_queue.cancel((self, connection))
+
+    def _plan(self, connection: Connection, pause_s: float) -> None:
+        at = anyio.current_time() + pause_s
+        self._timer_queue.set((self, connection), at, lambda _: self._dial(connection, pause_s))
+
+    def _dial(self, connection: Connection, pause_s: float) -> None:
+        peer = self._records.get(connection.peer)
+        if not peer or connection.is_closed or any(supersedes(one, connection) for one in peer.connections):
+            return
+        if self._punches.is_on and self._dials.is_open and not peer.dial and (url := connection.relay_url):
+            self._dials.start(connection.peer, peer, only_relay=url)
+        self._plan(connection, min(2 * pause_s, LONGEST_PAUSE_S))

@@ -1,0 +1,59 @@
+"""A sidecar and a plain iroh node, each behind a home router, find a direct path and survive its loss."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from iroh_pair import NETWORK, TOPIC, IrohPair, drop, dropped, iroh_pair, lab_relay
+from lab.net import lab
+from lab.router import needs_router
+
+pytestmark = [pytest.mark.interop, pytest.mark.anyio, needs_router]
+
+
+@pytest.fixture
+async def pair() -> AsyncIterator[IrohPair]:
+    with lab(delay_s=0.01, network=NETWORK) as net:
+        async with lab_relay(net) as relay, iroh_pair(net, relay) as made:
+            yield made
+
+
+async def talk(pair: IrohPair, word: bytes) -> None:
+    before = len(pair.ours.messages(TOPIC))
+    await pair.ours.publish(TOPIC, b"our " + word)
+    await pair.rust.publish(TOPIC, b"their " + word)
+    assert await pair.rust.received(TOPIC) == b"our " + word
+    assert (await pair.ours.wait_messages(TOPIC, before + 1))[before:] == [b"their " + word]
+    assert not pair.rust.seen("neighbor_down")
+
+
+@pytest.mark.parametrize("we_dial", [True, False])
+async def test_they_no_longer_need_the_relay(pair: IrohPair, we_dial: bool) -> None:
+    await pair.join(we_dial=we_dial)
+    await pair.path("direct")
+    if not we_dial:
+        await pair.rust.wait("connection_down", side="client")
+    pair.relay.kill()
+    await pair.relay.wait("ended")
+    await talk(pair, b"direct word")
+    assert (await pair.rust.stats())["connections"]["opened"] == (1 if we_dial else 2)
+
+
+async def test_a_direct_path_that_dies_is_left_for_the_relay(pair: IrohPair) -> None:
+    await pair.join()
+    await pair.path("direct")
+    await talk(pair, b"direct word")
+    drop(pair.our_host, pair.rust_host)
+    await talk(pair, b"relayed word")
+    await pair.path("relay")
+
+
+async def test_a_move_that_the_server_cannot_validate_is_undone(pair: IrohPair) -> None:
+    drop(pair.rust_host, pair.our_host, "udp length >= 1208")  # every PATH_RESPONSE of ours
+    await pair.join()
+    await pair.path("direct")
+    await pair.path("relay")
+    await talk(pair, b"relayed word")
+    assert dropped(pair.rust_host)
