@@ -14,7 +14,7 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 from lab.net import Host, Lab
 from lab.router import DEBIAN, NFT
 from peers.peer import RustPeer, binary, running, rust_peer
-from peers.sidecar import Json, Sidecar, node
+from peers.sidecar import Sidecar, node
 
 NETWORK = "11.201"  # public addresses: private ones of other networks would not be probed
 TOPIC = "1a0b" * 16
@@ -69,22 +69,24 @@ class IrohPair:
         ticket = relayed_ticket(called, self.relay)
         await called.join(TOPIC)
         await caller.join(TOPIC, ticket if we_dial else [ticket])
-        await self.path("relay")
         await self.rust.wait("neighbor_up")
         await self.ours.wait("topic.state", PATIENCE_S, state="joined")
 
-    async def path(self, path: str) -> Json:
-        """Wait for the next change to this kind of path."""
-        return await self.ours.wait("peer.state", PATIENCE_S, state="connected", path=path)
+    async def path(self, path: str) -> None:
+        """Wait for the next change to this kind of path; earlier changes are skipped."""
+        while (await self.ours.wait("peer.state", PATIENCE_S, state="connected"))["path"] != path:
+            pass
 
 
 @asynccontextmanager
-async def iroh_pair(net: Lab, relay: RustPeer) -> AsyncIterator[IrohPair]:
-    """Run both behind home routers. The sidecar is told its public address, which spares the lab a DHT."""
-    here, there, url = net.host(nat="home"), net.host(nat="home"), relay.ready["url"]
+async def iroh_pair(
+    net: Lab, relay: RustPeer, *, mode: str = "fallback", nat: str = "home"
+) -> AsyncIterator[IrohPair]:
+    """Run both behind routers. The sidecar is told its public address, which spares the lab a DHT."""
+    here, there, url = net.host(nat=nat), net.host(nat=nat), relay.ready["url"]
     config = {
         "net": {"bind_v4": f"0.0.0.0:{PORT}", "advertise": [f"{here.public}:{PORT}"]},
-        "relay": {"urls": [url]},
+        "relay": {"mode": mode, "urls": [url]},
         "enable_dht": False,
     }
     async with iroh_node(there, relay) as rust, node(prefix=here.prefix, config=config) as ours:

@@ -8,19 +8,19 @@ from typing import Any
 from aioquic.quic.recovery import QuicPacketRecovery
 from aioquic.tls import Epoch
 
-from kukuri_sidecar.proto.quic.bounded import BoundedConnection
 from kukuri_sidecar.proto.quic.fast_receive import StreamRun
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
 from kukuri_sidecar.proto.quic.limits import QuicLimits
+from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from quic_net import QuicNet
 
 
-def twin(quic: FastConnection) -> BoundedConnection:
+def twin(quic: FastConnection) -> MultipathConnection:
     """Return a copy of a connection that uses no fast path. Keys are shared, all other state is separate."""
     shared: list[Any] = [quic.tls, quic._configuration, quic._logger, *quic._crypto_buffers.values()]
     for pair in [*quic._cryptos.values(), *quic._cryptos_initial.values()]:
         shared += [part for keys in (pair.recv, pair.send) for part in (keys.aead, keys.hp)]
-    made, loss = object.__new__(BoundedConnection), object.__new__(QuicPacketRecovery)
+    made, loss = object.__new__(MultipathConnection), object.__new__(QuicPacketRecovery)
     copies = {id(part): part for part in shared if part is not None} | {id(quic): made, id(quic._loss): loss}
     vars(made).update(copy.deepcopy(vars(quic), copies))
     vars(loss).update(copy.deepcopy(vars(quic._loss), copies))
@@ -45,7 +45,7 @@ def connected(**limits: object) -> tuple[Any, Any, float]:
     return dialled, inbound, net.now
 
 
-def events(quic: BoundedConnection) -> list[object]:
+def events(quic: MultipathConnection) -> list[object]:
     """Return the events for the application, with consecutive stream data joined."""
     told: list[Any] = []
     while (event := quic.next_event()) is not None:
@@ -61,7 +61,7 @@ def events(quic: BoundedConnection) -> list[object]:
     return told
 
 
-def state(quic: BoundedConnection) -> dict[str, object]:
+def state(quic: MultipathConnection) -> dict[str, object]:
     """Return all state that affects later packets."""
     space = quic._spaces[Epoch.ONE_RTT]
     return {

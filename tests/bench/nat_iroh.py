@@ -63,14 +63,14 @@ async def matrix(title: str, rows: list, columns: list, relay: RustPeer) -> set[
     """Print the times of all pairs; return the pairs that became direct."""
     found: nat.Found = {}
 
-    async def cell(row: int, column: int) -> None:
-        found[KINDS[row], KINDS[column]] = await meet(rows[row], columns[column], relay)
+    async def dial_from(row: int) -> None:
+        for column, kind in enumerate(KINDS):
+            found[KINDS[row], kind] = await meet(rows[row], columns[column], relay)
 
     async with anyio.create_task_group() as tasks:
         for row in range(len(KINDS)):
-            for column in range(len(KINDS)):
-                tasks.start_soon(cell, row, column)
-                await anyio.sleep(0.3)  # handshakes at the same moment would measure the CPU
+            tasks.start_soon(dial_from, row)
+            await anyio.sleep(0.7)  # handshakes at the same moment would measure the CPU
     nat.show(title, KINDS, found)
     print(*nat.summary(title, found), sep="\n")
     return {kinds for kinds, meeting in found.items() if meeting.direct_s is not None}

@@ -41,6 +41,19 @@ async def test_they_no_longer_need_the_relay(pair: IrohPair, we_dial: bool) -> N
     assert (await pair.rust.stats())["connections"]["opened"] == (1 if we_dial else 2)
 
 
+@pytest.mark.parametrize("we_dial", [True, False])
+async def test_in_relay_mode_only_no_datagram_leaves_and_none_is_invited(we_dial: bool) -> None:
+    with lab(delay_s=0.01, network=NETWORK) as net:
+        async with lab_relay(net) as relay, iroh_pair(net, relay, mode="only", nat="cone") as pair:
+            drop(pair.our_host, pair.rust_host)
+            drop(pair.rust_host, pair.our_host)
+            await pair.join(we_dial=we_dial)
+            for number in range(30):  # many more round trips than a dial-back and its probes take
+                await talk(pair, b"word %d" % number)
+            assert dropped(pair.our_host) == dropped(pair.rust_host) == 0
+            assert (await pair.rust.stats())["connections"]["opened"] == 1
+
+
 async def test_a_direct_path_that_dies_is_left_for_the_relay(pair: IrohPair) -> None:
     await pair.join()
     await pair.path("direct")
@@ -53,7 +66,10 @@ async def test_a_direct_path_that_dies_is_left_for_the_relay(pair: IrohPair) -> 
 async def test_a_move_that_the_server_cannot_validate_is_undone(pair: IrohPair) -> None:
     drop(pair.rust_host, pair.our_host, "udp length >= 1208")  # every PATH_RESPONSE of ours
     await pair.join()
-    await pair.path("direct")
-    await pair.path("relay")
-    await talk(pair, b"relayed word")
+    for number in range(1_000):
+        if dropped(pair.rust_host):
+            break
+        await talk(pair, b"word %d" % number)
     assert dropped(pair.rust_host)
+    await talk(pair, b"relayed word")
+    await pair.path("relay")

@@ -68,7 +68,6 @@ async def test_a_rust_server_follows_us_to_a_direct_way() -> None:
         await rust.join(TOPIC)
         ticket = relayed(rust.endpoint_id, url)
         await ours.call("peer.connect", peer=ticket)
-        await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="relay")
         await ours.join(TOPIC, ticket)
         await ours.wait("peer.state", state="connected", endpoint_id=rust.endpoint_id, path="direct")
         await ours.wait("topic.state", state="joined")

@@ -12,6 +12,7 @@ from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, DialRateLimit
 from kukuri_sidecar.node.peers.hole_puncher import MAX_MIRRORS, HolePuncher
 from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.proto.quic.punching import ASKED_BURST
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
@@ -34,6 +35,16 @@ class Link:
     peer: EndpointId = PEER
     said: list[HolePunchMessage] = field(default_factory=list)
     pinged: list[tuple[SocketAddr, ...]] = field(default_factory=list)
+    is_iroh: bool = False
+    announced: tuple[SocketAddr, ...] = ()
+    told: tuple[SocketAddr, ...] = ()  # by REACH_OUT, until probing stops
+
+    def probe(self, addresses: Iterable[SocketAddr], *, own: tuple[SocketAddr, ...]) -> None:
+        self.pinged.append(tuple(addresses))
+        self.told = own
+
+    def stop_probing(self) -> None:
+        self.told = ()
 
     def send_note(self, data: bytes) -> None:
         self.said.append(decode_whereabouts(data))
@@ -101,8 +112,36 @@ async def test_who_hides_says_nothing(layer: dict[str, object]) -> None:
     ours.begin(dialled)
     ours.noted(inbound, asks(1, *THEIRS))
     ours.noted(Link(path="direct", address=THEIRS[1]), asks(1))
-    for link in (dialled, inbound):
-        assert (link.said, link.pinged) == ([], [])
+    iroh = Link(is_iroh=True, announced=THEIRS)
+    ours.begin(iroh)
+    ours.announced(iroh)
+    ours.network_changed()
+    for link in (dialled, inbound, iroh):
+        assert (link.said, link.pinged, link.told) == ([], [], ())
+
+
+async def test_an_iroh_node_is_probed_once_it_has_announced_addresses() -> None:
+    ours, link = punches(), Link(is_iroh=True)
+    ours.begin(link)
+    assert not link.told
+    link.announced = (
+        *THEIRS,
+        SocketAddr("10.1.2.3", 6),
+        SocketAddr("127.0.0.1", 6),
+        SocketAddr("12.0.0.2", 0),
+    )
+    ours.announced(link)
+    assert (link.said, link.pinged, link.told) == ([], [THEIRS], OURS)
+    ours.configure(config(gossip={"announce_capabilities": False}))
+    assert not link.told
+
+
+async def test_an_iroh_node_causes_few_rounds() -> None:
+    ours, link = punches(), Link(is_iroh=True, announced=THEIRS)
+    ours.begin(link)
+    for _ in range(ASKED_BURST + 1):
+        ours.announced(link)
+    assert len(link.pinged) == 1 + ASKED_BURST
 
 
 async def test_peers_tell_us_where_they_see_us_when_nobody_else_does() -> None:

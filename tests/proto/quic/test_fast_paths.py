@@ -16,6 +16,7 @@ from kukuri_sidecar.proto.quic.bounded import BoundedConnection
 from kukuri_sidecar.proto.quic.fast_receive import ACK_AT_PACKETS, FastReceive
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
 from kukuri_sidecar.proto.quic.limits import MIB, QuicLimits
+from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from quic_net import QuicNet
 from quic_packets import sealed
 from quic_twin import connected, state, twin
@@ -237,7 +238,7 @@ def test_without_them_everything_works() -> None:
     client = net.host(1, limits=QuicLimits(has_fast_paths=False))
     server = net.host(2, host="198.51.100.1")
     dialled, inbound = net.connect(client, server)
-    assert type(dialled._quic) is BoundedConnection
+    assert type(dialled._quic) is MultipathConnection
     up = dialled.open_uni()
     dialled.send(up, bytes(100_000), is_end=True)
     client.pump()
