@@ -25,7 +25,7 @@ PATIENCE_S = 60.0
 def lab_relay(net: Lab) -> AbstractAsyncContextManager[RustPeer]:
     """Run n0's relay, which also tells iroh nodes their public addresses."""
     host = net.host()
-    return running([*host.prefix, str(binary("relay-server")), f"{host.address}:80", "--quic"])
+    return running([*host.prefix, str(binary("relay-server")), f"{host.address}:3340", "--quic"])
 
 
 def iroh_node(host: Host, relay: RustPeer) -> AbstractAsyncContextManager[RustPeer]:

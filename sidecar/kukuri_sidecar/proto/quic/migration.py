@@ -21,7 +21,7 @@ from math import inf
 
 from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnection
 from kukuri_sidecar.proto.quic.paths import Address, Datagram, DialPaths
-from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 
 PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)  # as iroh's own
 LISTEN_S = PROBES_AT_S[-1] + 1.0  # until the last probe has had time for its answer
@@ -126,7 +126,8 @@ class Migration:
         if self._move and now >= self._move.ends_at:
             back, self._move = self._move.back, None
             if back:
-                self._avoided = self._address, now + AVOID_S
+                if not is_mapped(self._address[0]):  # a relay may be the only way left
+                    self._avoided = self._address, now + AVOID_S
                 self._move_to(back, None, now)
         move = self._move
         if move is None or now < move.send_at:
