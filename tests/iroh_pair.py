@@ -16,7 +16,6 @@ from lab.router import DEBIAN, NFT
 from peers.peer import RustPeer, binary, running, rust_peer
 from peers.sidecar import Sidecar, node
 
-NETWORK = "11.201"  # public addresses: private ones of other networks would not be probed
 TOPIC = "1a0b" * 16
 PORT = 4433
 PATIENCE_S = 60.0

@@ -21,7 +21,6 @@ import anyio
 import nat
 
 from iroh_pair import (
-    NETWORK,
     TOPIC,
     IrohPair,
     drop,
@@ -31,6 +30,7 @@ from iroh_pair import (
     lab_relay,
     relayed_ticket,
 )
+from lab.internet import NETWORK, dht_nodes
 from lab.nat import KINDS
 from lab.net import Lab, lab
 from peers.peer import RustPeer
@@ -79,7 +79,7 @@ async def matrix(title: str, rows: list, columns: list, relay: RustPeer) -> set[
 async def routers(net: Lab, relay: RustPeer) -> bool:
     async with AsyncExitStack() as stack:
         enter, url = stack.enter_async_context, relay.ready["url"]
-        bootstrap = stack.enter_context(nat.voters(net))
+        bootstrap = stack.enter_context(dht_nodes(net, nat.VOTERS, 2 * nat.VOTERS))
         config = {"net": {}, "relay": {"urls": [url]}, "dht": {"bootstrap_nodes": bootstrap}}
         hosts = [net.host(nat=kind) for kind in KINDS]
         ours = [await enter(node(prefix=host.prefix, config=config)) for host in hosts]

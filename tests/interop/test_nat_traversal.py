@@ -6,7 +6,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from iroh_pair import NETWORK, TOPIC, IrohPair, drop, dropped, iroh_pair, lab_relay
+from iroh_pair import TOPIC, IrohPair, drop, dropped, iroh_pair, lab_relay
+from lab.internet import NETWORK
 from lab.net import lab
 from lab.router import needs_router
 

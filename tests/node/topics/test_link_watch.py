@@ -34,6 +34,7 @@ class FakeConnection:
     established_at: float
     inbound: bool = True
     is_closed: bool = False
+    is_iroh: bool = False
     closed_for: str | None = None
 
     def close(self, _: int, reason: str) -> None:
