@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.net.udp import UdpSockets
@@ -19,8 +18,7 @@ from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.service import NetworkChange, NodeContext
 
 
-@dataclass(frozen=True, slots=True)
-class Configured:
+class Configured(Struct, frozen=True):
     """Result of a configuration change: changed fields (such as ``dht.mode``) and whether it was saved."""
 
     changed: tuple[str, ...]

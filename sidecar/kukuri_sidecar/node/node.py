@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from random import SystemRandom
 
 import anyio
 from anyio.abc import TaskStatus
+from msgspec import Struct
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
@@ -33,8 +33,7 @@ from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.node.transport import Transport
 
 
-@dataclass(frozen=True, slots=True)
-class ShutdownReport:
+class ShutdownReport(Struct, frozen=True):
     """Result of a shutdown; ``graceful`` means that peers acknowledged everything within the deadline."""
 
     graceful: bool

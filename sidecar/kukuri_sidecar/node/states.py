@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 
 class Online(StrEnum):
@@ -40,8 +41,7 @@ class PeerState(StrEnum):
     DISCONNECTED = "disconnected"
 
 
-@dataclass(frozen=True, slots=True)
-class LocalFacts:
+class LocalFacts(Struct, frozen=True):
     """Status of LAN discovery: counts of multicast links and of received messages (including our own)."""
 
     links: int
@@ -49,8 +49,7 @@ class LocalFacts:
     error: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class RelayFacts:
+class RelayFacts(Struct, frozen=True):
     """Our home relay, the number of configured relays, and how many of them refuse or do not answer."""
 
     home: str | None = None

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from math import inf
 
+from msgspec import Struct
+
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -42,8 +44,7 @@ class Fault(StrEnum):
 _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
 
 
-@dataclass(frozen=True, slots=True)
-class Ban:
+class Ban(Struct, frozen=True):
     """Why and until when (monotonic seconds) a peer is banned; ``count`` is how often it has been banned."""
 
     reason: Fault

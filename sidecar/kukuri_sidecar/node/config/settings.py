@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 import msgspec
+from msgspec import Struct
 
 from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.fields import Config
@@ -26,8 +26,7 @@ from kukuri_sidecar.node.storage.profile import Profile
 CONFIG_FILE = "config.json"
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigChange:
+class ConfigChange(Struct, frozen=True):
     """A validated configuration patch; ``changed`` names the fields whose effective value it changes."""
 
     effective: Effective

@@ -12,6 +12,7 @@ from typing import Protocol
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
+from msgspec import Struct
 
 from kukuri_sidecar.errors import NoAddresses, Offline, SidecarError
 from kukuri_sidecar.events import Emit
@@ -66,8 +67,7 @@ class Recipe(Protocol):
     def __call__(self) -> DiscoveryProvider: ...  # noqa: D102
 
 
-@dataclass(frozen=True, slots=True)
-class Source:
+class Source(Struct, frozen=True):
     """One discovery source as configured. With ``publishing``, our record is published there too."""
 
     make: Recipe

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from math import inf
 from typing import cast
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.common_types import Sink as SinkName
 from kukuri_sidecar.errors import DialTimeout, InternalError, LimitReached, NoAddresses, Offline, SidecarError
@@ -34,8 +34,7 @@ OwnData = Callable[[Policy], EndpointData]
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class Publication:
+class Publication(Struct, frozen=True):
     """Result of one publication. ``error`` is an error kind; ``next_at_ms`` is None if no next one is due."""
 
     sink: str
@@ -45,8 +44,7 @@ class Publication:
     next_at_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class Publishing:
+class Publishing(Struct, frozen=True):
     """Which addresses to publish to one sink, and how often (seconds, ± 10 % jitter)."""
 
     policy: Policy
@@ -55,8 +53,7 @@ class Publishing:
     is_urgent: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class SinkDisclosure:
+class SinkDisclosure(Struct, frozen=True):
     """What one sink discloses. ``effective`` is the narrowest policy that covers our current addresses."""
 
     sink: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
@@ -35,8 +36,7 @@ LOCAL_INTERVAL_S = 3600.0
 PROVIDER_INTERVAL_S = 3600.0
 
 
-@dataclass(frozen=True, slots=True)
-class SourceContext:
+class SourceContext(Struct, frozen=True):
     """The parts of the node that discovery sources use; none is replaced while the node runs."""
 
     identity: SecretKey

@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import inf
 
+from msgspec import Struct
+
 from kukuri_sidecar.errors import UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
@@ -70,8 +72,7 @@ class Facts:
     write_error: str | None = None  # The error of the most recent disk write; None if it succeeded.
 
 
-@dataclass(frozen=True, slots=True)
-class HealthVerdict:
+class HealthVerdict(Struct, frozen=True):
     """Judgement of one component, based on one observation."""
 
     state: State

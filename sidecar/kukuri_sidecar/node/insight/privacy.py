@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.discovery.publisher import SinkDisclosure
@@ -15,8 +15,7 @@ MEMBERS_SEE = "members of our topics learn our endpoint id and our addresses, an
 RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay, and tell other members"
 
 
-@dataclass(frozen=True, slots=True)
-class Privacy:
+class Privacy(Struct, frozen=True):
     """The privacy report. ``topics`` pairs each joined topic with the schemes in use to find its members."""
 
     published: tuple[SinkDisclosure, ...]

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.net.quic import Connection
@@ -16,8 +16,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
-@dataclass(frozen=True, slots=True)
-class ConnectedPeer:
+class ConnectedPeer(Struct, frozen=True):
     """A live, authenticated connection; the result of ``peer.connect``."""
 
     endpoint_id: EndpointId
@@ -26,8 +25,7 @@ class ConnectedPeer:
     rtt_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class PeerStatus:
+class PeerStatus(Struct, frozen=True):
     """One row of ``peer.list``; times are Unix milliseconds."""
 
     endpoint_id: EndpointId

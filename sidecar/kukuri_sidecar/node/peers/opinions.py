@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
@@ -13,8 +14,7 @@ MAX_PINNED = 64  # the same (``max_pinned``); more than the default of ``max_pee
 MAX_OPINIONS = 2048  # including peers with only a weight
 
 
-@dataclass(frozen=True, slots=True)
-class Opinion:
+class Opinion(Struct, frozen=True):
     """The application's settings for a peer.
 
     ``blocked``: no connection. ``pinned``: never evicted. ``weight``: -100 to 100, added to its score.

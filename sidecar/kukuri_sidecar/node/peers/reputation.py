@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from math import inf
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.errors import PeerBlocked
 from kukuri_sidecar.node.peers.opinions import MAX_BLOCKED, Opinion, Opinions
@@ -18,8 +18,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class Standing:
+class Standing(Struct, frozen=True):
     """The application's settings for a peer, our own rating, and the ban if there is one."""
 
     opinion: Opinion

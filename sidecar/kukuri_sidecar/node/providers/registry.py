@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequ
 from dataclasses import dataclass, field
 
 import anyio
+from msgspec import Struct
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import ProviderKind
@@ -28,8 +29,7 @@ Ask = Callable[[ProviderRequestEvent], bool]
 """Sends a request to a provider without blocking; returns False if the provider is not listening."""
 
 
-@dataclass(frozen=True, slots=True)
-class ProviderAnswer:
+class ProviderAnswer(Struct, frozen=True):
     """One answer of a provider, or its failure. More answers may follow unless ``is_last``."""
 
     provider: str
@@ -38,8 +38,7 @@ class ProviderAnswer:
     failure: SidecarError | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class _Provider:
+class _Provider(Struct, frozen=True):
     kinds: frozenset[ProviderKind]
     ask: Ask
 

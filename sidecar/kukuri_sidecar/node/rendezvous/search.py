@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from kukuri_sidecar.node.config.fields import Scheme
 from kukuri_sidecar.node.rendezvous.candidate_dialer import CandidateListener
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -19,8 +21,7 @@ class Plan:
     secret: bytes | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class TopicSearch:
+class TopicSearch(Struct, frozen=True):
     """A topic that searches for members, and the data that the schemes may disclose."""
 
     topic_id: TopicId

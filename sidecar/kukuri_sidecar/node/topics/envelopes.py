@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
@@ -46,8 +47,7 @@ class Flaw(StrEnum):
     TOO_MANY = "too_many"
 
 
-@dataclass(frozen=True, slots=True)
-class OpenedEnvelope:
+class OpenedEnvelope(Struct, frozen=True):
     """An accepted message: the payload and its verified author, None if it is unsigned."""
 
     payload: bytes

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain
 
+from msgspec import Struct
+
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
@@ -16,8 +18,7 @@ MAX_PASSING_WAIT_S = 2.0
 LATE_S = 3.0
 
 
-@dataclass(frozen=True, slots=True)
-class HeldPayload:
+class HeldPayload(Struct, frozen=True):
     """A payload frame that waits to be sent.
 
     ``passed_on`` is (message id, hop count) if we are forwarding the message, None if we published it.

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
@@ -45,8 +46,7 @@ class Receipt:
         self.on_change(self)
 
 
-@dataclass(frozen=True, slots=True)
-class QueuedMessage:
+class QueuedMessage(Struct, frozen=True):
     """A message that waits for the topic's first neighbour until ``expires_at`` (monotonic seconds)."""
 
     message_id: MessageId

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.errors import MessageTooLarge, NoNeighbors, RateLimited
 from kukuri_sidecar.net.clock import Instants
@@ -23,8 +23,7 @@ from kukuri_sidecar.wire.ids import MessageId
 BEHIND_RETRY_MS = 100
 
 
-@dataclass(frozen=True, slots=True)
-class Published:
+class Published(Struct, frozen=True):
     """The result of a publish.
 
     ``accepted`` means that ``neighbors`` neighbours (at least one) could take the message. ``queued`` means

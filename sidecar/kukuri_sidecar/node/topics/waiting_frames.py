@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
@@ -13,8 +14,7 @@ MAX_WAITING_FRAMES = 64
 MAX_WAITING_BYTES = 512 * 1024  # Limit on bytes queued for one peer while it is being dialled.
 
 
-@dataclass(frozen=True, slots=True)
-class Frame:
+class Frame(Struct, frozen=True):
     """An encoded message, shared by all its recipients. ``GossipLink.queue`` explains the fields."""
 
     topic_id: TopicId

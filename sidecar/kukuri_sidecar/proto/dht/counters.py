@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from msgspec import Struct
+
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 
@@ -35,8 +37,7 @@ class DhtCounters:
         return self
 
 
-@dataclass(frozen=True, slots=True)
-class DhtStatus:
+class DhtStatus(Struct, frozen=True):
     """State of a node at one moment."""
 
     counters: DhtCounters

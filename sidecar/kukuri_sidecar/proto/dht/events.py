@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NewType, TypeAlias
 
+from msgspec import Struct
+
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.bencode import Encoded
@@ -60,16 +62,14 @@ class WriteOutcome(Enum):
 # --- inputs --------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class Datagram:
+class Datagram(Struct, frozen=True):
     """A KRPC datagram arrived."""
 
     sender: SocketAddr
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class GetMutable:
+class GetMutable(Struct, frozen=True):
     """Find a mutable item. ``ItemFound`` is emitted for each validly signed item that is the newest so far.
 
     With ``Policy.EVERY`` it is emitted for every distinct item, newer or not.
@@ -83,16 +83,14 @@ class GetMutable:
     """If set, only items with a sequence number above this value are requested and reported."""
 
 
-@dataclass(frozen=True, slots=True)
-class GetImmutable:
+class GetImmutable(Struct, frozen=True):
     """Find a value by its hash. Ends with the first ``ValueFound``, because there is only one such value."""
 
     lookup: LookupId
     target: Target
 
 
-@dataclass(frozen=True, slots=True)
-class PutMutable:
+class PutMutable(Struct, frozen=True):
     """Store a signed item at the closest nodes.
 
     With ``cas``, a node that already has an item replaces it only if that item has this seq. A newer item
@@ -104,16 +102,14 @@ class PutMutable:
     cas: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class PutImmutable:
+class PutImmutable(Struct, frozen=True):
     """Store a value at the nodes closest to its hash."""
 
     lookup: LookupId
     value: Encoded
 
 
-@dataclass(frozen=True, slots=True)
-class GetPeers:
+class GetPeers(Struct, frozen=True):
     """Find the peers of an infohash. Each answer with new peers gives a ``PeersFound``."""
 
     lookup: LookupId
@@ -121,8 +117,7 @@ class GetPeers:
     policy: Policy = Policy.COMPLETE
 
 
-@dataclass(frozen=True, slots=True)
-class AnnouncePeer:
+class AnnouncePeer(Struct, frozen=True):
     """Announce ourselves to the nodes closest to an infohash. New peers in answers give a ``PeersFound``.
 
     With ``implied_port`` the nodes store the source port of our datagrams. A peer can dial that port, because
@@ -138,23 +133,20 @@ class AnnouncePeer:
     the first match's port is announced to that node, with ``implied_port`` off."""
 
 
-@dataclass(frozen=True, slots=True)
-class FindNode:
+class FindNode(Struct, frozen=True):
     """Find the nodes closest to a target; they are in ``LookupFinished.report.closest``."""
 
     lookup: LookupId
     target: Target
 
 
-@dataclass(frozen=True, slots=True)
-class Cancel:
+class Cancel(Struct, frozen=True):
     """End a look-up. Answers that arrive later still update the routing table. Unknown ids are ignored."""
 
     lookup: LookupId
 
 
-@dataclass(frozen=True, slots=True)
-class AddNodes:
+class AddNodes(Struct, frozen=True):
     """Add addresses to query: resolved bootstrap hosts, or nodes learnt over the other IP version."""
 
     addrs: tuple[SocketAddr, ...]
@@ -162,25 +154,21 @@ class AddNodes:
     """Whether the addresses replace the bootstrap list, which is used when no node is known."""
 
 
-@dataclass(frozen=True, slots=True)
-class PublicAddressSeen:
+class PublicAddressSeen(Struct, frozen=True):
     """Another protocol has confirmed our public address, which overrides what DHT nodes have reported."""
 
     addr: SocketAddr
 
 
-@dataclass(frozen=True, slots=True)
-class InterfacesChanged:
+class InterfacesChanged(Struct, frozen=True):
     """Interfaces or addresses changed, so what was learnt about the old network is discarded."""
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeConnectivity:
+class ProbeConnectivity(Struct, frozen=True):
     """Ping a few nodes, to find out whether our datagrams get through."""
 
 
-@dataclass(frozen=True, slots=True)
-class Reconfigure:
+class Reconfigure(Struct, frozen=True):
     """Apply another configuration at once. Stored data and running queries stay, if the new limits allow."""
 
     config: DhtCoreConfig
@@ -201,16 +189,14 @@ DhtInput: TypeAlias = Datagram | Command | Control
 # --- effects -------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class SendDatagram:
+class SendDatagram(Struct, frozen=True):
     """Send ``data`` to ``to`` by UDP. Treat a send error as packet loss."""
 
     to: SocketAddr
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class ItemFound:
+class ItemFound(Struct, frozen=True):
     """A validly signed item that this look-up has not reported yet.
 
     Except with ``Policy.EVERY``, it is newer than all items before it.
@@ -221,8 +207,7 @@ class ItemFound:
     sender: SocketAddr
 
 
-@dataclass(frozen=True, slots=True)
-class ValueFound:
+class ValueFound(Struct, frozen=True):
     """The value with the requested hash."""
 
     lookup: LookupId
@@ -230,8 +215,7 @@ class ValueFound:
     sender: SocketAddr
 
 
-@dataclass(frozen=True, slots=True)
-class PeersFound:
+class PeersFound(Struct, frozen=True):
     """Peers that this look-up has not reported yet. They are unverified: anybody can announce any address."""
 
     lookup: LookupId
@@ -280,43 +264,37 @@ class LookupReport:
     write: WriteReport | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class LookupFinished:
+class LookupFinished(Struct, frozen=True):
     """The look-up has ended. Its id may be used again."""
 
     lookup: LookupId
     report: LookupReport
 
 
-@dataclass(frozen=True, slots=True)
-class PublicAddressVoted:
+class PublicAddressVoted(Struct, frozen=True):
     """Most DHT nodes now see us at a new address. ``port`` is None if they see different ports."""
 
     host: str
     port: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class ModeChanged:
+class ModeChanged(Struct, frozen=True):
     """The node started or stopped answering queries."""
 
     is_serving: bool
 
 
-@dataclass(frozen=True, slots=True)
-class NodeIdChanged:
+class NodeIdChanged(Struct, frozen=True):
     """Our node id changed, because our public address did (BEP 42)."""
 
     node_id: DhtNodeId
 
 
-@dataclass(frozen=True, slots=True)
-class BootstrapWanted:
+class BootstrapWanted(Struct, frozen=True):
     """No known node answers: resolve the bootstrap hosts and pass them in by ``AddNodes``."""
 
 
-@dataclass(frozen=True, slots=True)
-class OtherFamilyHeard:
+class OtherFamilyHeard(Struct, frozen=True):
     """Addresses of nodes of the other IP version; pass them to that version's DHT node with ``AddNodes``."""
 
     addrs: tuple[SocketAddr, ...]

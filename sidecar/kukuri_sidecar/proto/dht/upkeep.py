@@ -5,9 +5,10 @@ An idle node with 100 contacts sends about ten datagrams a minute.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from math import inf
 from typing import TypeAlias
+
+from msgspec import Struct
 
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
@@ -24,27 +25,23 @@ WARM_WALKS = 3
 CHECK_SPACING_S = 2.0
 
 
-@dataclass(frozen=True, slots=True)
-class LookUpOwnId:
+class LookUpOwnId(Struct, frozen=True):
     """Look up our own id."""
 
 
-@dataclass(frozen=True, slots=True)
-class RefreshBucket:
+class RefreshBucket(Struct, frozen=True):
     """Look up a random id in the bucket with this index."""
 
     index: int
 
 
-@dataclass(frozen=True, slots=True)
-class CheckContact:
+class CheckContact(Struct, frozen=True):
     """Ping a contact that has not answered for a long time."""
 
     contact: Contact
 
 
-@dataclass(frozen=True, slots=True)
-class Try:
+class Try(Struct, frozen=True):
     """Ping a node from the replacement cache, because its bucket has room for a new contact."""
 
     info: NodeInfo

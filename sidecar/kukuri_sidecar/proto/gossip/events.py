@@ -6,9 +6,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, TypeAlias
+
+from msgspec import Struct
 
 from kukuri_sidecar.wire.gossip_messages import GossipMessage
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
@@ -27,8 +28,7 @@ class DownReason(StrEnum):
 # --- inputs ----------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class JoinTopic:
+class JoinTopic(Struct, frozen=True):
     """Join a topic, or contact more peers in a joined one. Nothing is retried: send it again to try again.
 
     ``max_message_bytes`` must be the same in the whole swarm; it has no effect on a topic that is already
@@ -40,15 +40,13 @@ class JoinTopic:
     max_message_bytes: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class QuitTopic:
+class QuitTopic(Struct, frozen=True):
     """Leave a topic and tell its neighbors; no effect when it is not joined."""
 
     topic_id: TopicId
 
 
-@dataclass(frozen=True, slots=True)
-class Broadcast:
+class Broadcast(Struct, frozen=True):
     """Publish in a joined topic. ``message_id`` is the BLAKE3-256 of ``content``.
 
     Content that does not fit into a message raises LocalProtocolError. With ``neighbors_only`` the neighbors
@@ -70,15 +68,13 @@ class Received(NamedTuple):
     message: GossipMessage
 
 
-@dataclass(frozen=True, slots=True)
-class PeerDisconnected:
+class PeerDisconnected(Struct, frozen=True):
     """The last connection to ``peer`` is closed, or the dial for a ``Send`` failed."""
 
     peer: EndpointId
 
 
-@dataclass(frozen=True, slots=True)
-class SetOwnData:
+class SetOwnData(Struct, frozen=True):
     """Set the encoded addresses that our membership messages carry from now on.
 
     ``data`` has at most ``MembershipConfig.max_own_data_bytes`` bytes.
@@ -87,42 +83,36 @@ class SetOwnData:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class SetPinned:
+class SetPinned(Struct, frozen=True):
     """Replace the list of pinned peers, which are never evicted to make room."""
 
     peers: tuple[EndpointId, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class SetBlocked:
+class SetBlocked(Struct, frozen=True):
     """Replace the list of blocked peers: dropped as neighbors, never contacted, their messages ignored."""
 
     peers: tuple[EndpointId, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class PeersDiscovered:
+class PeersDiscovered(Struct, frozen=True):
     """Discovery found these members of the topic. They are only stored, as targets for partition probes."""
 
     topic_id: TopicId
     peers: tuple[EndpointId, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class NetworkChanged:
+class NetworkChanged(Struct, frozen=True):
     """Our addresses changed or the system woke up: probe every topic for partitions soon."""
 
 
-@dataclass(frozen=True, slots=True)
-class SetActiveView:
+class SetActiveView(Struct, frozen=True):
     """Change the maximum number of neighbors per topic; neighbors are evicted or requested to match."""
 
     size: int
 
 
-@dataclass(frozen=True, slots=True)
-class Withheld:
+class Withheld(Struct, frozen=True):
     """A payload that we were to forward to ``peer`` was dropped before it was sent: announce it instead."""
 
     peer: EndpointId
@@ -158,31 +148,27 @@ class Send(NamedTuple):
     message: GossipMessage
 
 
-@dataclass(frozen=True, slots=True)
-class DropPeer:
+class DropPeer(Struct, frozen=True):
     """``topic_id`` no longer needs ``peer``: finish our stream of this topic, keep the connection."""
 
     peer: EndpointId
     topic_id: TopicId
 
 
-@dataclass(frozen=True, slots=True)
-class ClosePeer:
+class ClosePeer(Struct, frozen=True):
     """No topic needs ``peer`` any more: close the connection once everything sent is acknowledged."""
 
     peer: EndpointId
 
 
-@dataclass(frozen=True, slots=True)
-class NeighborUp:
+class NeighborUp(Struct, frozen=True):
     """``peer`` is our neighbor now."""
 
     topic_id: TopicId
     peer: EndpointId
 
 
-@dataclass(frozen=True, slots=True)
-class NeighborDown:
+class NeighborDown(Struct, frozen=True):
     """``peer`` is no longer our neighbor."""
 
     topic_id: TopicId
@@ -203,16 +189,14 @@ class Delivered(NamedTuple):
     round: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class PeerDataLearned:
+class PeerDataLearned(Struct, frozen=True):
     """The driver may dial ``peer`` at the addresses encoded in ``data`` (unverified, never empty)."""
 
     peer: EndpointId
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class PromisesBroken:
+class PromisesBroken(Struct, frozen=True):
     """``peer`` announced ``count`` messages that no peer could deliver."""
 
     peer: EndpointId

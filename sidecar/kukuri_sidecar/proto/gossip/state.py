@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from math import inf
 from typing import assert_never
+
+from msgspec import Struct
 
 from kukuri_sidecar.errors import LocalProtocolError
 from kukuri_sidecar.proto.core import Rng
@@ -37,8 +39,7 @@ from kukuri_sidecar.proto.gossip.topic import Accept, Topic
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
-@dataclass(frozen=True, slots=True)
-class TopicView:
+class TopicView(Struct, frozen=True):
     """Snapshot of one topic. ``eager`` and ``lazy`` together are the neighbors."""
 
     neighbors: tuple[EndpointId, ...]

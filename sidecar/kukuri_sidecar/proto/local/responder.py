@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import TypeAlias, assert_never
 
+from msgspec import Struct
+
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
@@ -45,51 +47,44 @@ MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess mes
 MESSAGES_BURST = 64.0
 
 
-@dataclass(frozen=True, slots=True)
-class MulticastReceived:
+class MulticastReceived(Struct, frozen=True):
     """A datagram arrived from the IP address ``sender``."""
 
     data: bytes
     sender: str
 
 
-@dataclass(frozen=True, slots=True)
-class AnnounceRecord:
+class AnnounceRecord(Struct, frozen=True):
     """Announce ``record`` and answer queries with it. None sends an mDNS goodbye and stops answering."""
 
     record: LocalRecord | None
 
 
-@dataclass(frozen=True, slots=True)
-class Look:
+class Look(Struct, frozen=True):
     """Query soon and reset the query backoff: an endpoint is being looked up or the network changed."""
 
     # The endpoint to look up. If it is a sidecar, it answers even when other nodes have already answered.
     wanted: EndpointId | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Introduce:
+class Introduce(Struct, frozen=True):
     """Announce our record without waiting for a query, because a new node may need it."""
 
 
-@dataclass(frozen=True, slots=True)
-class SendMulticast:
+class SendMulticast(Struct, frozen=True):
     """Multicast ``data`` over IPv6 or IPv4, or over both if ``is_ipv6`` is None."""
 
     data: bytes
     is_ipv6: bool | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointFound:
+class EndpointFound(Struct, frozen=True):
     """An endpoint is new, or its record changed."""
 
     record: LocalRecord
 
 
-@dataclass(frozen=True, slots=True)
-class EndpointGone:
+class EndpointGone(Struct, frozen=True):
     """An endpoint left, or was silent for too long."""
 
     endpoint_id: EndpointId

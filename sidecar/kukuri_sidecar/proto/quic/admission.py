@@ -7,7 +7,6 @@ ms.
 from __future__ import annotations
 
 from collections import OrderedDict
-from dataclasses import dataclass
 
 from aioquic._buffer import Buffer
 from aioquic._crypto import CryptoError
@@ -24,6 +23,7 @@ from aioquic.quic.packet import (
 )
 from aioquic.quic.packet_builder import QuicPacketBuilder
 from aioquic.quic.retry import QuicRetryTokenHandler
+from msgspec import Struct
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng
@@ -48,8 +48,7 @@ Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
 
 
-@dataclass(frozen=True, slots=True)
-class Admitted:
+class Admitted(Struct, frozen=True):
     """An Initial that may open a connection."""
 
     original_cid: bytes  # the client's first choice; differs from destination_cid after a Retry

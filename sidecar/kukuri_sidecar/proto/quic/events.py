@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from kukuri_sidecar.errors import SidecarError
 
 if TYPE_CHECKING:
@@ -21,8 +23,7 @@ class LossKind(StrEnum):
     LOCAL = "local"  # we closed it
 
 
-@dataclass(frozen=True, slots=True)
-class ConnectionLost:
+class ConnectionLost(Struct, frozen=True):
     """How a connection ended. ``code`` is an application code unless ``is_transport``."""
 
     code: int
@@ -32,15 +33,13 @@ class ConnectionLost:
     is_transport: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Established:
+class Established(Struct, frozen=True):
     """The connection is established and the peer's key is proven, after a dial or an inbound handshake."""
 
     connection: ConnectionCore
 
 
-@dataclass(frozen=True, slots=True)
-class DialFailed:
+class DialFailed(Struct, frozen=True):
     """The dial ended without a connection; ``error`` is for the caller."""
 
     connection: ConnectionCore
@@ -57,8 +56,7 @@ class StreamData:
     end: bool
 
 
-@dataclass(frozen=True, slots=True)
-class StreamReset:
+class StreamReset(Struct, frozen=True):
     """The peer reset its sending side; the credit has been returned already."""
 
     connection: ConnectionCore
@@ -66,8 +64,7 @@ class StreamReset:
     code: int
 
 
-@dataclass(frozen=True, slots=True)
-class StreamStopped:
+class StreamStopped(Struct, frozen=True):
     """The peer does not want our data (STOP_SENDING); our sending side has ended."""
 
     connection: ConnectionCore
@@ -75,37 +72,32 @@ class StreamStopped:
     code: int
 
 
-@dataclass(frozen=True, slots=True)
-class Progressed:
+class Progressed(Struct, frozen=True):
     """Acknowledgements arrived: backlogs may be smaller."""
 
     connection: ConnectionCore
 
 
-@dataclass(frozen=True, slots=True)
-class Moved:
+class Moved(Struct, frozen=True):
     """The peer has another address now."""
 
     connection: ConnectionCore
 
 
-@dataclass(frozen=True, slots=True)
-class AddressesAnnounced:
+class AddressesAnnounced(Struct, frozen=True):
     """An iroh node that we dialled has named a new address of its own."""
 
     connection: ConnectionCore
 
 
-@dataclass(frozen=True, slots=True)
-class NoteReceived:
+class NoteReceived(Struct, frozen=True):
     """The peer sent a note beside the streams, of up to ``MAX_NOTE_BYTES``. Notes can get lost."""
 
     connection: ConnectionCore
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Closed:
+class Closed(Struct, frozen=True):
     """An established connection ended; its last event."""
 
     connection: ConnectionCore

@@ -13,9 +13,10 @@ object per connection, which neither sends packets nor judges addresses.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from math import inf
 from typing import TypeAlias
+
+from msgspec import Struct
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -28,16 +29,14 @@ MAX_NUMBER = 0xFFFF
 ASKED_PER_S, ASKED_BURST = 0.5, 4  # limits how often a peer can make us ping
 
 
-@dataclass(frozen=True, slots=True)
-class SendAddresses:
+class SendAddresses(Struct, frozen=True):
     """Effect: tell the peer our addresses over the existing connection."""
 
     number: int
     is_answer: bool
 
 
-@dataclass(frozen=True, slots=True)
-class PunchPing:
+class PunchPing(Struct, frozen=True):
     """Effect: ping these addresses, and accept the peer from any other, as it may not know its own."""
 
     addresses: tuple[SocketAddr, ...]

@@ -6,7 +6,7 @@ the WebSocket and reconnect after ``pause_s``.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.backoff import backoff
@@ -26,28 +26,24 @@ class RelayEnded(Exception):
     """The relay refused us or stopped answering. The caller must catch this and close the WebSocket."""
 
 
-@dataclass(frozen=True, slots=True)
-class DatagramsReceived:
+class DatagramsReceived(Struct, frozen=True):
     """Datagrams of a peer came through the relay."""
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Served:
+class Served(Struct, frozen=True):
     """The relay accepted us: from now on it forwards datagrams."""
 
 
-@dataclass(frozen=True, slots=True)
-class Answered:
+class Answered(Struct, frozen=True):
     """A pong arrived. ``latency_s`` is the round-trip time."""
 
     latency_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class Troubled:
+class Troubled(Struct, frozen=True):
     """The relay reported its health. ``problem`` is text for the log, or None if it is healthy again."""
 
     problem: str | None

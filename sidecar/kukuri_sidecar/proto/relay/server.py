@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
@@ -21,8 +23,7 @@ _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
 
-@dataclass(frozen=True, slots=True)
-class SendToClient:
+class SendToClient(Struct, frozen=True):
     """Send a message on a connection. Datagrams may be dropped if the connection is slow."""
 
     to: Hashable
@@ -30,8 +31,7 @@ class SendToClient:
     is_datagram: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Close:
+class Close(Struct, frozen=True):
     """Tells the caller to close a connection once its queued messages are sent."""
 
     connection: Hashable
