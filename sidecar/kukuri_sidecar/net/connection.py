@@ -40,7 +40,7 @@ class Driver(Protocol):
     """What a connection needs from its endpoint."""
 
     def wake(self) -> None:
-        """Transmit at the end of this loop pass."""
+        """Transmit at the end of this event loop iteration."""
 
     def usable(self, addresses: Iterable[SocketAddr]) -> list[SocketAddr]:
         """Return the addresses that can be reached, without duplicates."""
@@ -76,7 +76,7 @@ class Connection:
 
     @property
     def established_at(self) -> float:
-        """When it was established, on the loop's clock."""
+        """When the connection was established, on the loop's clock."""
         return self._core.established_at
 
     @property
@@ -135,7 +135,7 @@ class Connection:
         return self._core.open_uni()
 
     def send(self, stream_id: int, data: bytes, *, end: bool = False) -> None:
-        """Queue data, which is sent at the end of this loop pass.
+        """Queue data, which is sent at the end of this event loop iteration.
 
         Dropped and counted when the stream or connection has ended. Raises LimitReached above
         ``limits.max_stream_backlog_bytes``; callers should check ``backlog`` long before.
@@ -201,18 +201,18 @@ class Connection:
             self._endpoint.wake()
 
     def stop_probing(self) -> None:
-        """End what ``probe`` has begun."""
+        """Stop the path probing that ``probe`` started."""
         self._core.stop_probing()
 
     def send_note(self, data: bytes) -> None:
-        """Send a short note beside the streams. It can get lost, and a plain iroh node never reads it."""
+        """Send a short, unreliable QUIC DATAGRAM frame; a plain iroh node never reads it."""
         self._core.send_note(data)
         self._endpoint.wake()
 
     def close(self, code: int = 0, reason: str = "") -> None:
         """Close the connection; unsent data is lost.
 
-        The user's ``closed`` is called at the end of this loop pass.
+        The user's ``closed`` is called at the end of this event loop iteration.
         """
         self._core.close(code, reason)
         self._endpoint.wake()

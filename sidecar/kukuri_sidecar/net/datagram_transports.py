@@ -115,4 +115,5 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        udp.close()  # it was replaced; at shutdown the endpoint closes its sockets, after the last frames
+        # Only a replaced socket gets here; at shutdown the endpoint closes the sockets after its last frames.
+        udp.close()

@@ -1,7 +1,8 @@
 """QUIC endpoint on our UDP sockets: dials and accepts, and calls each connection's user synchronously.
 
 Everything that a user sends while it is called leaves together, with one transmit per connection. Data sent
-at other times leaves at the end of the loop pass, or with the next batch (proto/quic/send_batcher.py). Runs
+at other times leaves at the end of the event loop iteration, or with the next batch
+(proto/quic/send_batcher.py). Runs
 on asyncio and on trio.
 """
 
@@ -71,7 +72,7 @@ __all__ = [
 ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104  every interface: that is what a peer is for
 
 
-# A timer this late means that our process stalled: read what peers have sent before judging them.
+# A timer this late means that our process stalled, so the sockets are read before any peer times out.
 STALL_S = 0.2
 
 
@@ -92,7 +93,7 @@ class DialCounters:
     def __init__(self) -> None:
         self.attempts = 0
         self.successes = Latencies()  # time from the first packet to the established connection
-        self.failures: dict[str, int] = {}  # by error kind
+        self.failures: dict[str, int] = {}  # Number of failed dials for each error kind.
         self.last_error: str | None = None
 
     def failed(self, kind: str) -> None:
@@ -138,7 +139,8 @@ class QuicEndpoint:
         ``other_datagrams`` gets what is not QUIC (``demux.classify``); without it such datagrams are dropped.
         """
         self.dials = DialCounters()
-        self.on_announced: Callable[[Connection], None] = lambda _: None  # ``announced`` has a new address
+        # Called when an iroh peer announces a new address of its own.
+        self.on_announced: Callable[[Connection], None] = lambda _: None
         self._config = config
         self._accept = accept
         self._other_datagrams = other_datagrams
@@ -172,7 +174,7 @@ class QuicEndpoint:
         return self._core.counters
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return self._core.fill()
 
     @property
@@ -195,7 +197,8 @@ class QuicEndpoint:
                 task_status.started()
         finally:
             self._shut_down(0, "shutting down")
-            self._carriers.sockets.close()  # not those from the start, if ``move`` replaced them
+            # Close the current sockets; ``move`` may have replaced the ones bound above.
+            self._carriers.sockets.close()
 
     def configure(self, limits: QuicLimits) -> None:
         """Apply other limits; see ``EndpointCore.configure``."""
@@ -256,7 +259,8 @@ class QuicEndpoint:
                 raise Offline("no socket is bound")
             raise NoAddresses("no usable address of the peer is known", source_errors={})
         now, denied = anyio.current_time(), self.udp_counters.send_denied
-        self._pump(now)  # connections that were closed in this pass free their slots
+        # Process pending closes first, so that their connection slots are free for this dial.
+        self._pump(now)
         core = self._core.dial(endpoint_id, alpn, usable, now, now + timeout_s)
         dial = self._dials[core] = _Dial(user_for)
         self.dials.attempts += 1
@@ -350,7 +354,7 @@ class QuicEndpoint:
         return self._carriers.running()
 
     def wake(self) -> None:
-        """Transmit at the end of this loop pass, or with the next batch."""
+        """Transmit at the end of this event loop iteration, or with the next batch."""
         if not self._is_pumping and not self._beat.is_on:
             self._work.set()
 
@@ -381,7 +385,7 @@ class QuicEndpoint:
         if is_beat and now < self._beat.at:
             return
         if is_beat or now >= self._alarm.at + STALL_S:
-            # We were late ourselves (busy or suspended): process waiting datagrams before judging any peer.
+            # This process was busy or suspended: read the waiting datagrams before timing out any peer.
             self._take(self._carriers.drain(), now)
         if now >= self._core.deadline():
             self._core.on_deadline(now)
@@ -469,7 +473,7 @@ class QuicEndpoint:
             core.close(code, reason)
         self._pump(anyio.current_time())
         for dial in dials.values():
-            dial.done.set()  # no error of its own: ``dial`` raises ShuttingDown
+            dial.done.set()  # Waking ``dial`` without a result or an error makes it raise ShuttingDown.
 
 
 def _feasible(limits: QuicLimits) -> QuicLimits:

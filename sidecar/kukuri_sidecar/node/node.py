@@ -66,7 +66,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        self.insight = add(Insight(self))  # early, so that a source that becomes healthy is an event
+        # Insight starts early so that it emits an event when a discovery source first becomes healthy.
+        self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
         self.topics = topics = add(Topics(context, peers, local.peer_data, endpoint.carried, self.rendezvous))

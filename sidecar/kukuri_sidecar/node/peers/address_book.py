@@ -14,18 +14,22 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
 MAX_PEERS = 1024  # as many as are saved for the next run
-MAX_ADDRESSES_PER_ORIGIN = 8  # one false source must not fill the whole dial
-MAX_ORIGINS = 10  # as many as ``peer.list`` can name
-MAX_RELAYS_PER_ORIGIN = 2  # for the same reason as the addresses
-HOST_ORIGINS = ("bootstrap", "ticket")  # named by the host: peers from other sources must not evict these
-MAX_STRANGERS = 256  # peers known by hearsay or from their own dial; above it they evict each other
+# Keeps a source of false addresses from crowding the other sources out of a dial.
+MAX_ADDRESSES_PER_ORIGIN = 8
+MAX_ORIGINS = 10  # Sources stored per peer; ``peer.list`` cannot report more.
+MAX_RELAYS_PER_ORIGIN = 2  # Keeps a source of false relays from crowding the other sources out of a dial.
+# Sources set by the host application; peers from other sources must not evict their peers.
+HOST_ORIGINS = ("bootstrap", "ticket")
+# Above this many peers known only from third parties or inbound connections, they evict each other.
+MAX_STRANGERS = 256
 UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # origins that are no discovery sources
 
 
 @dataclass
 class _Entry:
     by_origin: dict[str, tuple[HostPort, ...]] = field(default_factory=dict)
-    relays: dict[str, tuple[str, ...]] = field(default_factory=dict)  # by origin as well
+    # Maps each source to the relay URLs that it reported.
+    relays: dict[str, tuple[str, ...]] = field(default_factory=dict)
     proven: HostPort | None = None  # address of the last authenticated connection
     proven_ms: int = 0  # Unix time of that connection
 
@@ -35,7 +39,7 @@ class _Entry:
 
     @property
     def is_stranger(self) -> bool:
-        """Return whether the peer is known only by hearsay or because it dialled us."""
+        """Return whether the peer is known only from third parties or because it dialled us."""
         return not self.is_from_host and (self.proven is None or tuple(self.by_origin) == ("inbound",))
 
 
@@ -49,7 +53,8 @@ class AddressBook:
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _Entry] = {}
-        self._strangers: dict[EndpointId, None] = {}  # in the same order
+        # The peers whose entry ``is_stranger``, least recently mentioned first.
+        self._strangers: dict[EndpointId, None] = {}
         self.discovered = 0  # peers that a discovery source named; a forgotten one counts again
 
     def learn(
@@ -133,7 +138,7 @@ class AddressBook:
         self._strangers.pop(endpoint_id, None)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"known_peers": (len(self._entries), MAX_PEERS)}
 
     def __contains__(self, endpoint_id: object) -> bool:
@@ -166,7 +171,7 @@ class AddressBook:
 
 
 def _is_dialable(host: HostPort) -> bool:
-    """Return whether the address can be one peer's; host names always pass.
+    """Return whether the address is a usable unicast address; host names always pass.
 
     Private addresses pass too: whether they are in one of our networks is checked elsewhere.
     """
@@ -178,6 +183,8 @@ def _is_dialable(host: HostPort) -> bool:
         return True
     if isinstance(ip, ipaddress.IPv6Address):
         if ip.ipv4_mapped is None:
-            return not (ip.is_multicast or ip.is_unspecified or ip.is_link_local)  # the last needs a scope id
+            # A link-local address cannot be dialled without a scope id.
+            return not (ip.is_multicast or ip.is_unspecified or ip.is_link_local)
         ip = ip.ipv4_mapped
-    return not (ip.is_multicast or ip.is_unspecified or ip.is_reserved)  # reserved: 240/4 with broadcast
+    # The reserved range, 240.0.0.0/4, includes the broadcast address.
+    return not (ip.is_multicast or ip.is_unspecified or ip.is_reserved)

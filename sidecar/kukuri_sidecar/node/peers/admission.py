@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import encode_ticket
 
-ANSWER_S = 1.0  # a host that has not answered by then admits the peer
+ANSWER_S = 1.0  # The peer is admitted if the host application has not decided within this time.
 CROWDED = 0.75  # share of the pool in use above which a proof of work is required
 MAX_KEPT = 256  # events buffered per waiting connection; its data is bounded by flow control
 
@@ -43,7 +43,7 @@ class PeerAdmission:
         self._crowded = CROWDED * config.max_peers
 
     def open(self, tasks: TaskGroup) -> None:
-        """Use this task group for questions to the host."""
+        """Use this task group for admission requests to the host application."""
         self._tasks = tasks
 
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:

@@ -21,8 +21,8 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 HEAD_START_S = 0.25  # time for the known addresses to answer before a search starts
-HANDSHAKE_S = 1.0  # extra time before the search when one of them has answered
-MAX_PLACES = 32  # per dial: 8 from each of 4 sources, so that 3 false sources leave room for a true one
+HANDSHAKE_S = 1.0  # The address search is delayed by this much more if a known address has answered.
+MAX_PLACES = 32  # Addresses per dial: 8 from each of 4 sources, so 3 false sources leave room for a true one.
 RELAY_PATIENCE_S = 0.25  # how long only the preferred kind of path is tried, direct or relay
 FAIR_CHANCE_S = 2.0  # an address that joined less than this before a timeout is dialled again
 
@@ -54,11 +54,12 @@ class Dial:
         self._prefers_relays = prefers_relays
         self._tasks: TaskGroup | None = None
         self._sources = 0  # running tasks that may still add an address
-        self._errors: dict[str, str] = {}  # by source that found nothing
+        self._errors: dict[str, str] = {}  # Maps each address source that failed to its error kind.
         self._has_refused = False  # whether the rate limit rejected an address
         self._known: dict[SocketAddr, None] = {}
-        self._waiting: list[SocketAddr] = []  # for the next QUIC dial
-        self._joined: dict[SocketAddr, float] = {}  # addresses of the current QUIC dial, and since when
+        self._waiting: list[SocketAddr] = []  # These addresses are queued for the next QUIC dial.
+        # Maps each address of the current QUIC dial to the time it was added.
+        self._joined: dict[SocketAddr, float] = {}
         self._idle = anyio.Event()  # set when no address is left to dial
         self._news = anyio.Event()
 

@@ -14,12 +14,13 @@ from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
-FIRST_PAUSE_S = 0.25  # the peer's gossip must have taken its own connection before ours arrives
+# The delay lets the peer's gossip layer register the connection it dialled before ours arrives.
+FIRST_PAUSE_S = 0.25
 LONGEST_PAUSE_S = 300.0  # the pause doubles after every attempt
 
 
 class DialBack:
-    """One timer for each such connection, until a newer one has replaced it."""
+    """Schedules dials to each iroh node that reached us by relay, until its connection is replaced."""
 
     def __init__(
         self, records: PeerRecords, dials: DialScheduler, punches: HolePuncher, timer_queue: TimerQueue
@@ -30,7 +31,7 @@ class DialBack:
         self._timer_queue = timer_queue
 
     def established(self, connection: Connection) -> None:
-        """Plan the dial if the new connection needs one."""
+        """Schedule a dial back if a plain iroh node opened this connection through a relay."""
         if connection.inbound and connection.path == "relay" and connection.is_iroh:
             self._plan(connection, FIRST_PAUSE_S)
 

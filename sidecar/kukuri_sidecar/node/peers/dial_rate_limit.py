@@ -21,7 +21,7 @@ class DialRateLimit:
         self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"knocked_addresses": (len(self._buckets), MAX_KNOCKED)}
 
     def may(self, ip: str, now: float) -> bool:

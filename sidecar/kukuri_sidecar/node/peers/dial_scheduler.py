@@ -30,7 +30,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
 HEALTHY_DIAL_S = 1.0  # time for a running dial to succeed: three round trips on a bad link
-MEET_TIMEOUT_S = 3.0  # for the address of an unknown peer; most announces in a public DHT are stale
+# Timeout for dialling an address without a peer id; short, as most public DHT entries are stale.
+MEET_TIMEOUT_S = 3.0
 REPLACE_MARGIN_S = 0.5  # the two sides see a connection established one or two round trips apart
 
 
@@ -54,7 +55,8 @@ class DialScheduler:
     ) -> None:
         self.endpoint: QuicEndpoint | None = None
         self.unreachable: Callable[[EndpointId, SidecarError], None] = lambda *_: None
-        self.explain: Callable[[SidecarError], SidecarError] = lambda error: error  # finds an error's cause
+        # Replaces the error of a failed dial by its underlying cause, if that is known.
+        self.explain: Callable[[SidecarError], SidecarError] = lambda error: error
         self._own_id = own_id
         self._alpn = alpn
         self._config = config
@@ -88,7 +90,7 @@ class DialScheduler:
         return self._tasks is not None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bound: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"parallel_dials": (self._slots.borrowed_tokens if self._slots else 0, MAX_PARALLEL_DIALS)}
 
     def start(
@@ -152,7 +154,7 @@ class DialScheduler:
     async def meet(self, address: SocketAddr) -> EndpointId:
         """Dial an address of an unknown peer and return its authenticated id.
 
-        Errors as of ``QuicEndpoint.dial``.
+        Raises the same errors as ``QuicEndpoint.dial``.
         """
         assert self.endpoint is not None  # noqa: S101 - open() comes first
         assert self._slots is not None  # noqa: S101
@@ -169,10 +171,10 @@ class DialScheduler:
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
         """Dial a peer at its known addresses, unless it is connected or its running dial succeeds within 1 s.
 
-        Errors as of ``QuicEndpoint.dial``, and DnsFailure; NoAddresses when no address is known.
+        Raises the errors of ``QuicEndpoint.dial``, and DnsFailure; NoAddresses when no address is known.
         """
         peer = self._records.get(endpoint_id)
-        if peer and peer.dial:  # it may succeed soon
+        if peer and peer.dial:  # Wait briefly for the running dial, which may make a second dial unnecessary.
             with anyio.move_on_after(HEALTHY_DIAL_S):
                 await peer.dial.done.wait()
         if self._is_connected(endpoint_id):
@@ -198,7 +200,7 @@ class DialScheduler:
         return peer is not None and bool(peer.connections)
 
     async def _replace(self, connection: Connection) -> None:
-        """Dial a peer that dialled us, so late that neither side takes it for a simultaneous dial."""
+        """Dial back an inbound peer, after a delay that keeps this from counting as a simultaneous dial."""
         due = connection.established_at + SIMULTANEOUS_S + REPLACE_MARGIN_S
         await anyio.sleep(max(0.0, due - anyio.current_time()))
         peer = self._records.get(connection.peer)

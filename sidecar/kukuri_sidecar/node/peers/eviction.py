@@ -13,9 +13,10 @@ from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-RESERVED_SLOTS = 8  # reserved for chosen peers: while they are fewer, our own dials may evict others
+# While fewer connected peers than this are ``is_chosen``, our dials may evict peers that topics use.
+RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # in a small pool only one place in five is reserved
-GRACE_S = 30.0  # a new peer is not evicted earlier, unless a reserved place is needed
+GRACE_S = 30.0  # A new peer is safe from eviction for this long, unless we need a reserved slot.
 CROWDED_S = 10.0  # how often a full pool evicts a peer that no topic uses
 
 

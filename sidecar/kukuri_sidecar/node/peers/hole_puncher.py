@@ -24,8 +24,8 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
-NUDGE = 0  # message number of a request that belongs to no attempt
-MAX_MIRRORS = 3  # peers asked at once for our address as they see it, and answers kept
+NUDGE = 0  # This message number marks a request that is not part of a hole punching attempt.
+MAX_MIRRORS = 3  # We ask this many peers at once for our observed address, and keep this many answers.
 
 
 class HolePuncher:
@@ -38,7 +38,8 @@ class HolePuncher:
         self._timer_queue = timer_queue
         self._punchings: dict[Connection, Punching] = {}
         self._mirrors: dict[Connection, None] = {}  # peers that were asked for our address, each once
-        self._seen: dict[EndpointId, SocketAddr] = {}  # our address as each of them sees it
+        # Maps each peer that answered to the address that it observes for us.
+        self._seen: dict[EndpointId, SocketAddr] = {}
         self.configure(config)
 
     def configure(self, config: Config) -> None:
@@ -61,26 +62,26 @@ class HolePuncher:
                 connection.probe(self._allowed(connection.announced, now), own=self._ours())
 
     def announced(self, connection: Connection) -> None:
-        """Start over, because a plain iroh node has named a new address."""
+        """Restart hole punching, because a plain iroh node has named a new address."""
         punching = self._punchings.get(connection)
         if punching and punching.may_be_asked(anyio.current_time()):
             self.begin(connection)
 
     def end(self, connection: Connection) -> None:
-        """Stop, because the connection has a direct path now or has closed."""
+        """Stop hole punching, because the connection has a direct path now or has closed."""
         self._mirrors.pop(connection, None)
         if self._punchings.pop(connection, None):
             self._timer_queue.cancel((self, connection))
 
     def is_mutual(self, connection: Connection) -> bool:
-        """Return whether the peer takes part, as iroh nodes do and sidecars that have it enabled."""
+        """Return whether the peer takes part in hole punching: an iroh node, or a sidecar with it enabled."""
         if connection.is_iroh:
             return self.is_on
         punching = self._punchings.get(connection)
         return punching is not None and punching.is_mutual
 
     def network_changed(self) -> None:
-        """Start over, because our addresses have changed."""
+        """Restart hole punching, because our addresses have changed."""
         self._seen.clear()
         self._mirrors.clear()
         self._begin_anew()
@@ -150,7 +151,7 @@ class HolePuncher:
     # --- our own address as peers see it ------------------------------------------------------------------
 
     def _look_in_mirrors(self) -> None:
-        """Ask peers with public addresses for ours, unless it is known; plain iroh nodes do not answer."""
+        """Ask peers on public addresses for our observed address, if unknown; iroh nodes do not answer."""
         if self._seen or any(map(_is_global, self.own_addresses())):
             return
         others = (one for one in self.connections() if one not in self._mirrors)

@@ -10,8 +10,8 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_BLOCKED = 1024  # limit of the gossip core (``GossipConfig.max_blocked``)
-MAX_PINNED = 64  # the same (``max_pinned``); more than the default of ``max_peers`` need no protection
-MAX_OPINIONS = 2048  # including peers with only a weight
+MAX_PINNED = 64  # Matches ``GossipConfig.max_pinned``, and exceeds the default of ``max_peers``.
+MAX_OPINIONS = 2048  # Limit on peers with any setting: blocked, pinned or weighted.
 
 
 class Opinion(Struct, frozen=True):
@@ -62,7 +62,7 @@ class Opinions:
         self._opinions |= dict(opinions)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {
             "blocked_peers": (len(self.blocked), MAX_BLOCKED),
             "pinned_peers": (len(self.pinned), MAX_PINNED),

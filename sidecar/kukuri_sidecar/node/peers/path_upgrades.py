@@ -18,9 +18,11 @@ from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
 
 LOOK_S, LOOK_MOST_S = 2.5, 30.0  # shortest and longest pause between two attempts for a peer
-REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5  # the two sides see the connection established at different times
+# The margin is needed because the two sides see a connection established at different times.
+REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5
 REPLACE_MOST_S = 300.0  # longest pause between two dials of a peer that reached us through a relay
-SILENT_S = 7.0  # a heartbeat and its answer are missing; a relay may still reach the peer
+# After this much silence a keep-alive has gone unanswered, so other paths to the peer are tried.
+SILENT_S = 7.0
 
 
 class PathUpgrades:

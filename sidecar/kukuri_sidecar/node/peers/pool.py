@@ -45,7 +45,8 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MAX_SPARE_CONNECTIONS = 3  # simultaneous dials leave one or two; more are an error of the peer
+# Extra connections per peer. Simultaneous dials leave one or two; more mean a faulty peer.
+MAX_SPARE_CONNECTIONS = 3
 HEALTHY_AFTER_S = 60.0  # a connection that lived this long resets the backoff
 
 
@@ -69,7 +70,7 @@ class PeerPool(Service):
         self._peers: PeerRecords = {}
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
-        self.on_opinion: Signal[[]] = Signal()  # after every change of refused or pinned peers
+        self.on_opinion: Signal[[]] = Signal()  # Fires whenever the set of refused or pinned peers changes.
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
@@ -166,7 +167,7 @@ class PeerPool(Service):
             task_status.started()
             try:
                 await self._eviction.run()
-            finally:  # connections that close later may still ask for a dial
+            finally:  # Refuse new dials, which connections that close during shutdown could still request.
                 self._dials.close()
 
     # --- for the topics service ------------------------------------------------------------------------
@@ -204,11 +205,11 @@ class PeerPool(Service):
 
     @property
     def kept(self) -> frozenset[EndpointId]:
-        """Peers that the next run has to dial."""
+        """Peers to dial again after a restart."""
         return frozenset(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_kept)
 
     def keep(self, endpoint_ids: Iterable[EndpointId]) -> None:
-        """Dial the peers that the last run has kept, and keep them for the next run."""
+        """Dial the peers saved before the restart, and mark them to be saved again."""
         for endpoint_id in endpoint_ids:
             record_of(self._peers, endpoint_id).is_kept = True
             self.want(endpoint_id, for_host=True)
@@ -307,7 +308,8 @@ class PeerPool(Service):
                 if waiting.cancelled_caught or peer.last_error is None:
                     tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
                     raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
-                raise copy(peer.last_error)  # a raised exception keeps its stack frames alive
+                # Raise a copy, so that the stored error does not keep a traceback and its frames alive.
+                raise copy(peer.last_error)
         connection = peer.connections[-1]
         peer.is_kept = peer.is_kept or persist
         return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
@@ -315,14 +317,14 @@ class PeerPool(Service):
     async def meet(self, address: SocketAddr) -> EndpointId:
         """Dial an address of an unknown peer and return its authenticated id.
 
-        Errors as of ``QuicEndpoint.dial``.
+        Raises the same errors as ``QuicEndpoint.dial``.
         """
         return self.peer_at(address) or await self._dials.meet(address)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
         """Dial a peer at its known addresses, beside other dials, so that an error is about these addresses.
 
-        Errors as of ``QuicEndpoint.dial``, PeerBlocked and DnsFailure; NoAddresses when no address is known.
+        Raises PeerBlocked, DnsFailure, NoAddresses if none is known, and the errors of ``QuicEndpoint.dial``.
         """
         self.reputation.require_welcome(endpoint_id)
         await self._dials.reach(endpoint_id, timeout_s)
@@ -418,7 +420,7 @@ class PeerPool(Service):
         return sum(bool(peer.connections) and peer.connections[-1].inbound for peer in self._peers.values())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         spares = max((len(peer.connections) - 1 for peer in self._peers.values()), default=0)
         return {
             "max_peers": (self.connected, self._config.max_peers),

@@ -12,7 +12,8 @@ from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
-SIMULTANEOUS_S = 5.0  # the handshake timeout: simultaneous dials end within it
+# Connections established within this time (the handshake timeout) count as simultaneous dials.
+SIMULTANEOUS_S = 5.0
 MAX_RECORDS = 1024  # peers with a stored backoff or error
 
 
@@ -23,22 +24,22 @@ class PeerRecord:
     connections: list[Connection] = field(default_factory=list)  # the last one is the newest and used to send
     dial: Dial | None = None  # the running dial
     failures: int = 0
-    retry_at: float = -inf  # monotonic seconds
+    retry_at: float = -inf  # The dial backoff ends at this monotonic time.
     last_error: SidecarError | None = None
     connected_ms: int | None = None
-    path: str | None = None  # as last reported to the host; None: not connected
+    path: str | None = None  # "direct" or "relay", as last reported to the host; None while disconnected.
     looks: int = 0  # failed attempts to find a better path
-    look_at: float = -inf  # monotonic seconds; no further attempt before
+    look_at: float = -inf  # Earliest monotonic time of the next attempt to find a better path.
     is_for_host: bool = False  # wanted by the host; otherwise only by topics, which may lose interest
     is_kept: bool = False  # the host wants it connected after a restart too
     searches: int = 0  # consecutive searches without a connection
-    search_at: float = -inf  # monotonic seconds; no automatic search before
+    search_at: float = -inf  # Earliest monotonic time of the next automatic address search.
     is_forgotten: bool = False  # to be deleted once the peer has no connection or dial
     capabilities: Capability | None = None  # None: a plain iroh node, as far as known
 
 
 PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
-"""At most ``MAX_RECORDS``, unless more peers are connected or being dialled."""
+"""Records by peer; exceeds ``MAX_RECORDS`` only if more peers are connected or being dialled."""
 
 
 def supersedes(new: Connection, old: Connection) -> bool:

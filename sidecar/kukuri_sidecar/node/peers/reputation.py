@@ -22,7 +22,7 @@ class Standing(Struct, frozen=True):
     """The application's settings for a peer, our own rating, and the ban if there is one."""
 
     opinion: Opinion
-    score: float  # from its behaviour alone
+    score: float  # Rates the peer's behaviour only; the application's weight is not included.
     faults: dict[Fault, int]
     ban: Ban | None
 
@@ -78,5 +78,5 @@ class Reputation:
         return tuple(everybody)[:MAX_BLOCKED], min((ban.until for ban in bans.values()), default=inf)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {**self.opinions.fill(), "rated_peers": (len(self.conduct), MAX_RATED)}

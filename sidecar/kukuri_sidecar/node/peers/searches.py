@@ -20,7 +20,7 @@ SEARCH_TIMEOUT_S = 15.0  # a lookup in the public DHT takes 2 to 8 s
 SEARCH_PAUSE_MIN_S = (
     0.5  # pause after a failed search: each search tells about 30 DHT nodes which peer we look for
 )
-SEARCH_PAUSE_MAX_S = 300.0  # the pause grows up to this
+SEARCH_PAUSE_MAX_S = 300.0  # Upper limit of the backoff between failed searches.
 
 
 class Finder(Protocol):

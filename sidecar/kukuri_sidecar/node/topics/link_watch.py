@@ -17,8 +17,8 @@ from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MUTE_TIMEOUT_S = 2.0  # time for a peer that has ended all its streams to open another one
-SILENCE_S = 10.0  # a neighbour that was silent for so long is asked for an answer
-ANSWER_S = 5.0  # time for that answer: 15 s in all, as ``proto.quic`` waits for a dead peer
+SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
+ANSWER_S = 5.0  # Timeout of a probe; with SILENCE_S it adds up to the 15 s of the QUIC dead-peer timeout.
 AGAIN_S = 0.5  # pause before the new Join: the peer must have noticed that we closed the connection
 SLOW_TIMEOUT_S = 30.0  # a peer that reads nothing for so long is disconnected
 
@@ -59,7 +59,8 @@ class LinkWatch:
                 return
             if self._links.is_spare(link):
                 link.connection.close(0, "superseded")
-            elif not self._links.spares(link.peer):  # else the peer sends on a spare
+            # If a spare link exists, the peer is sending on it and no reconnect is needed.
+            elif not self._links.spares(link.peer):
                 self._start_over(link.peer, "send half lost")
 
         self._timer_queue.set(("quiet", link), anyio.current_time() + MUTE_TIMEOUT_S, judge)

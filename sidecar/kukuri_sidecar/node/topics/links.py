@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Links:
-    """All links of one node. It does not close any."""
+    """The node's gossip links by peer. Closing a link is left to the caller."""
 
     def __init__(self, own_id: EndpointId) -> None:
         self._own_id = own_id
@@ -53,7 +53,7 @@ class Links:
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Add a new link; return the one that became a spare by it, perhaps the new one itself."""
+        """Add a link; return the link that becomes receive-only as a result, which may be the new link."""
         older = self._written.get(link.peer)
         if older is None:
             self._written[link.peer] = link

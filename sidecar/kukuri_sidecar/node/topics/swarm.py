@@ -81,8 +81,10 @@ from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 FINISH_TIMEOUT_S = 5.0  # iroh-gossip waits as long for the acknowledgement of its last streams
-FLOOD = 1.1  # multiple of its rate that counts as flooding; the rate limit slows a peer down to 1.25
-HASTE_S = 0.9  # this long above the rate counts as a second of flooding: credit returns once a second
+# A peer floods above this multiple of its allowed rate; throttling alone lets it reach 1.25 times the rate.
+FLOOD = 1.1
+# This long above the rate limit counts as one second of flooding, as credit is returned once a second.
+HASTE_S = 0.9
 MAX_NODES_PER_MESSAGE = 16  # iroh-gossip sends 8 in a Shuffle
 
 
@@ -171,7 +173,7 @@ class Swarm:
         self.handle(SetActiveView(config.gossip.active_view))
 
     def handle(self, event: GossipInput) -> None:
-        """Feed one event to the core; during a running pump it is queued."""
+        """Feed one event to the gossip core, or queue it if the core is already processing events."""
         self._inbox.append(event)
         self._pump()
 
@@ -194,7 +196,7 @@ class Swarm:
         return self._core.totals()
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the bounds, of the fullest peer: name -> (used, limit)."""
+        """Return the highest usage of each per-peer limit, as limit name -> (used, maximum)."""
         backlogs = [link.connection.backlog() + link.held.size for link in self._links.written]
         early = [link.early_frames for link in self._links.written]
         return {
@@ -235,7 +237,7 @@ class Swarm:
         return link.takes_copies or any(spare.takes_copies for spare in self._links.spares(peer))
 
     def is_behind(self, peer: EndpointId) -> bool:
-        """Return whether the peer accepts less than we have for it, which delays or drops payloads."""
+        """Return whether the peer receives more slowly than we send, which delays or drops payloads."""
         link = self._links.get(peer)
         return link is not None and link.is_behind
 
@@ -445,7 +447,7 @@ class Swarm:
         message: GossipMessage = effect.message
         limit = self._owner.max_message_bytes(effect.topic_id) or self._default_max_bytes
         try:
-            data = frame(encode(message), limit)  # once for all receivers
+            data = frame(encode(message), limit)  # The frame is encoded once and shared by all receivers.
         except DecodeError:
             self.counters.oversize += 1
             return
@@ -553,7 +555,8 @@ class Swarm:
         return message
 
     def _valid(self, nodes: tuple[PeerWithData, ...]) -> tuple[PeerWithData, ...]:
-        looked_at = nodes[:MAX_NODES_PER_MESSAGE]  # a check costs 45 us
+        # Limit the number of ids, because validating each takes 45 us.
+        looked_at = nodes[:MAX_NODES_PER_MESSAGE]
         valid = tuple(node for node in looked_at if is_valid_endpoint_id(node.endpoint_id))
         self.counters.invalid_ids += len(looked_at) - len(valid)
         return valid

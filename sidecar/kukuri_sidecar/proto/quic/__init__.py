@@ -36,12 +36,12 @@ with left_out(
     {
         "OpenSSL": {"crypto": None},
         "certifi": {},
-        "cryptography.x509": {"Certificate": object},  # for annotations
+        "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
         "service_identity": {},
     }
 ):
     import aioquic.quic.connection
     import aioquic.tls
 
-# Every connection builds a table of the epochs that allow each frame: 7 KiB that all can share.
+# Caching shares the sets of epochs allowed per frame type, which saves 7 KiB per connection.
 aioquic.quic.connection.EPOCHS = cache(aioquic.quic.connection.EPOCHS)

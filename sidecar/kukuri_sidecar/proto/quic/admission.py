@@ -40,8 +40,9 @@ MAX_RESET_BYTES = 42  # below 43, so that two endpoints cannot reset each other 
 UNKNOWN_DATAGRAMS_PER_S = 10_000
 VERSION_NEGOTIATIONS_PER_S = 10  # low, as the source address may be forged
 RESETS_PER_S = 10  # low, as the source address may be forged
-RESET_CHECKS_PER_S = 100  # each check compares with every connection at that address
-REFUSALS_PER_S = 40  # as many as handshakes
+# Limits stateless reset checks, as each one scans the tokens of all connections to the sender.
+RESET_CHECKS_PER_S = 100
+REFUSALS_PER_S = 40  # CONNECTION_REFUSED replies have the same rate limit as handshakes have by default.
 MAX_PREFIXES = 512  # IP prefixes with a rate limit; the least recently used is forgotten
 
 Address = tuple[str, int]
@@ -76,14 +77,14 @@ class HandshakeAdmission:
         self._refusals = TokenBucket(REFUSALS_PER_S, REFUSALS_PER_S)
 
     def configure(self, limits: QuicLimits) -> None:
-        """Apply other limits."""
+        """Apply changed handshake limits."""
         self._limits = limits
         self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
         self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
         self._prefixes.clear()
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         return {"quic.prefixes": (len(self._prefixes), MAX_PREFIXES)}
 
     def stranger(self, now: float) -> bool:

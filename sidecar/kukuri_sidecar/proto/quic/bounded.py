@@ -48,7 +48,7 @@ MAX_CRYPTO_BYTES = 64 << 10  # a hello has 300 bytes, a post-quantum one 2 KiB, 
 MAX_CRYPTO_RANGES = 64
 TOKEN_BYTES = 16  # RFC 9000 section 10.3
 STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
-MAX_SIZES = 64  # ended streams whose length ``acked`` still knows
+MAX_SIZES = 64  # ``acked`` remembers the acknowledged byte count of this many ended streams.
 
 
 # These replace a connection's own objects after the handshake. All connections share them and never write to
@@ -66,20 +66,20 @@ class _Reading:
 
     def __init__(self) -> None:
         self.consumed = 0
-        self.unread = 0  # delivered, not yet consumed
+        self.unread = 0  # Bytes delivered to the application that it has not consumed yet.
         self.is_dropped = False  # we sent STOP_SENDING: data that still arrives counts as consumed
 
 
 class BoundedConnection(QuicConnection):
-    """One connection with raw keys. Its owner takes the events and reports them: ``delivered``, ``ended``."""
+    """A connection with bounded buffers. The caller reports stream events to ``delivered`` and ``ended``."""
 
     tls: RawKeyContext  # set by ``_initialize``
-    _space: QuicPacketSpace  # of 1-RTT packets; set by ``_initialize``
+    _space: QuicPacketSpace  # The packet number space of 1-RTT packets; ``_initialize`` sets it.
 
     def __init__(
         self, *, limits: QuicLimits, expected_peer: EndpointId | None, reset_key: bytes, **arguments: Any
     ) -> None:
-        # Any: QuicConnection's own keyword arguments, unchanged.
+        # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
         # How long the peer delayed its last acknowledgement, for the oldest packet in it.
@@ -163,9 +163,9 @@ class BoundedConnection(QuicConnection):
     def release(self) -> None:
         """Break aioquic's reference cycles, so that 44 KiB are freed at once, not by the garbage collector.
 
-        Call it after the last datagram was handed out. The reason of the end can still be read.
+        Call it after the last datagram was taken for sending. The close reason can still be read.
         """
-        library: Any = self  # Any: its callbacks, which are its own methods
+        library: Any = self  # Typed Any so that aioquic's private callbacks can be cleared.
         for pair in (*self._cryptos.values(), *self._cryptos_initial.values()):
             for keys in (pair.recv, pair.send):
                 keys._setup_cb = keys._teardown_cb = NoCallback
@@ -184,7 +184,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def close_event(self) -> ConnectionTerminated | None:
-        """Why the connection ends, at once; aioquic's own event comes only after draining, 0.6 s later."""
+        """The close reason, available at once; aioquic emits its event only after draining, 0.6 s later."""
         return self._close_event
 
     @property
@@ -199,7 +199,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def is_timed_out(self) -> bool:
-        """Return whether it ended without a close frame: idle timeout, or no usable path."""
+        """Return whether the connection ended without a close frame: idle timeout, or no usable path."""
         return self._state is QuicConnectionState.TERMINATED
 
     @property
@@ -239,12 +239,12 @@ class BoundedConnection(QuicConnection):
 
     @property
     def newest_packet(self) -> int:
-        """Number of the newest 1-RTT packet of the peer; -1 before the first."""
+        """Largest 1-RTT packet number received; -1 before the first packet."""
         return self._space.largest_received_packet
 
     @property
     def pure_acks(self) -> int:
-        """Number of packets on record that need no acknowledgement; removed when a later packet gets one."""
+        """Number of sent ACK-only packets that aioquic tracks until a later packet is acknowledged."""
         return len(self._space.sent_packets) - self._space.ack_eliciting_in_flight
 
     @property
@@ -291,7 +291,8 @@ class BoundedConnection(QuicConnection):
         stream = self._streams.get(stream_id)
         total = reading.consumed + reading.unread
         if stream is not None:
-            total = max(total, stream.receiver.highest_offset)  # the final size (stream.py handle_reset)
+            # After a reset, aioquic stores the stream's final size in ``highest_offset``.
+            total = max(total, stream.receiver.highest_offset)
         self._credit(total - reading.consumed)
         return not reading.is_dropped
 
@@ -432,7 +433,8 @@ class BoundedConnection(QuicConnection):
         self.tls = RawKeyContext(self.configuration, self.tls, self._expected_peer)
         self._handshake_deadline = None  # aioquic's fixed 10 s would cut ``handshake_deadline_s`` short
         self._space = self._spaces[Epoch.ONE_RTT]
-        window: Any = PacketWindow()  # Any: has the interface of aioquic's own
+        # Typed Any because our replacement has the interface of aioquic's class but is no subclass.
+        window: Any = PacketWindow()
         self._space.received_packets = window
 
     # aioquic has no event for acknowledgements.
@@ -441,7 +443,8 @@ class BoundedConnection(QuicConnection):
         start = buf.tell()
         largest = buf.pull_uint_var()
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
-        sent: Any = self._spaces[context.epoch].sent_packets  # Any: the times are optional, but always set
+        # Typed Any because ``sent_time`` is declared optional, although it is always set here.
+        sent: Any = self._spaces[context.epoch].sent_packets
         # The peer's delay counts from the largest packet. The oldest one was sent earlier, and so waited
         # longer.
         if largest in sent:
@@ -450,13 +453,13 @@ class BoundedConnection(QuicConnection):
         buf.seek(start)
         super()._handle_ack_frame(context, frame_type, buf)
 
-    # The acknowledgement of a keep-alive has nothing to wait for, so a delay would only add a wake-up.
+    # Acknowledge a PING at once: on an idle connection, delaying the ACK only adds a timer wake-up.
     def _handle_ping_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         super()._handle_ping_frame(context, frame_type, buf)
         if context.epoch is Epoch.ONE_RTT:
             self._space.ack_at = context.time
 
-    # aioquic buffers 512 KiB behind a gap, for any peer.
+    # Limit out-of-order CRYPTO data: aioquic would buffer 512 KiB even for an unauthenticated peer.
     def _handle_crypto_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         offset, length = buf.pull_uint_var(), buf.pull_uint_var()
@@ -488,7 +491,7 @@ class BoundedConnection(QuicConnection):
         if stream is not None and len(stream.receiver._ranges) > MAX_RANGES:
             raise _broken(frame_type, "too many gaps", QuicErrorCode.INTERNAL_ERROR)
 
-    # aioquic uses random tokens. Ours can be computed again by a process that has lost its state.
+    # Derive the stateless reset tokens from a key, so they survive a restart; aioquic's are random.
     def _replenish_connection_ids(self) -> None:
         super()._replenish_connection_ids()
         for cid in self._host_cids:

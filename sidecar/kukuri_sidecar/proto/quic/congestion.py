@@ -27,7 +27,8 @@ NAME = "bwmodel"
 STARTUP_GAIN = 2.9  # as BBR's 2/ln 2: doubles the rate per round
 STARTUP_GROWTH = 1.25  # a round with less growth is a plateau; three end the start-up (BBR draft 4.3.1)
 STARTUP_PLATEAU_ROUNDS = 3
-STARTUP_EXIT_LOSS = 0.40  # an estimate: random loss is never this high
+# This loss rate ends the start-up phase; we assume that random loss is never so high.
+STARTUP_EXIT_LOSS = 0.40
 GAIN_CYCLE = (
     1.5,
     0.8,
@@ -42,9 +43,9 @@ CHANCE_LOSS_TOLERANCE = 0.02  # a round that loses this much more than the chanc
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
 ROUNDS = 10  # how many rounds the maxima and minima cover
-# A round that loses this much more than the chance loss, and more than few packets lose by coincidence, has
-# overrun a short queue. When only the loss rate was considered, small flows on a path with 5 % loss were
-# slowed down, and messages took seconds. The cut is BBRv2's; it is undone within some thirty rounds.
+# A round has overflowed a shallow queue if its loss exceeds the random loss by these margins and is
+# statistically significant. Without the significance test, small flows on a path with 5 % loss were delayed
+# by seconds. The window is then cut as in BBRv2, and recovers in about thirty rounds.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
 FLOOR_PACKETS = 16  # a burst of losses must never silence a low-rate sender
@@ -113,7 +114,8 @@ class BandwidthModel(QuicCongestionControl):
 
     def on_bytes_acked(self, size: int, now: float) -> None:
         """Count the delivery of several packets that one acknowledgement covers."""
-        # Only for the first ACK of a wake-up; later ones find the window half empty.
+        # Check for an application-limited sender only on the first ACK of a batch, because that ACK already
+        # reduces the bytes in flight.
         if now != self._acked_at:
             self._acked_at, self._burst = now, 0
             if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:

@@ -52,15 +52,17 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 TIMER_NUDGE_S = 1e-6  # at its exact deadline aioquic's loss timer has no effect and would fire for ever
 MIN_TIMER_S = 1e-3  # prevents busy loops; the pacer's microseconds become bursts of up to 16 packets
-KEEP_ALIVE_JITTER = 0.2  # share of the interval, either way
-PING_AT_PURE_ACKS = 64  # aioquic keeps a record of each ACK-only packet until a later packet is acknowledged
-MAX_PURE_ACKS = 2_048  # 10 s of ACK-only packets while nothing of ours is acknowledged, 1.2 MB
+KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this fraction, up or down.
+# Send a PING after this many ACK-only packets: aioquic tracks each until a later packet is acknowledged.
+PING_AT_PURE_ACKS = 64
+# Close the connection above this many unacknowledged ACK-only packets (about 10 s, or 1.2 MB).
+MAX_PURE_ACKS = 2_048
 # How long ``ping`` waits for an answer: a connection that a network change broke is replaced within 3 s.
 PROOF_S = 1.5
-PROOF_RTTS = 5.0  # ... but a slow path gets time for a second try
-PLACES_PER_DIAL = 5  # as node.peers.room: one slot in five is reserved for our dials
+PROOF_RTTS = 5.0  # On a slow path ``ping`` waits this many round trips, which allows for a retransmission.
+PLACES_PER_DIAL = 5  # One connection slot in five is reserved for our dials, as in node.peers.eviction.
 MAX_REASON_BYTES = 200  # aioquic raises an error when the close frame does not fit into its packet
-MAX_NOTE_BYTES = 256  # only short messages are sent beside the streams
+MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
 
 
 def too_many_connections(limits: QuicLimits) -> LimitReached:
@@ -170,7 +172,8 @@ class ConnectionCore:
         self._quic = quic
         self._deadline = deadline
         self._paths = paths
-        self._migration: Migration | None = None  # for an iroh node that we dialled, from the first probe on
+        # Created by the first ``probe``, and only on a connection that we dialled to an iroh node.
+        self._migration: Migration | None = None
         self._responder: Address | None = None
         self._shown_address: Address | None = None
         self._answered_at = inf
@@ -184,7 +187,7 @@ class ConnectionCore:
         self._is_reset = False
         self._keep_alive_s = inf
         self._pinged_at = self._doubted_at = -inf
-        self._rests_until = -inf  # until then no ping is due and the peer is not given up
+        self._rests_until = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
         self._rekey_at = table.limits.key_update_packets
 
     # --- for the endpoint ----------------------------------------------------------------------------------
@@ -284,7 +287,7 @@ class ConnectionCore:
             deadline = quic.get_timer()
             if deadline is not None and now >= deadline:
                 quic.handle_timer(max(now, deadline) + TIMER_NUDGE_S)
-        except Exception:  # as in `receive`
+        except Exception:  # An exception in aioquic must end only this connection, not the node.
             self._break()
 
     def transmit(self, now: float) -> list[Datagram]:
@@ -310,7 +313,7 @@ class ConnectionCore:
                 quic.handle_timer(now + TIMER_NUDGE_S)
                 flight += quic.datagrams_to_send(now)
                 timer = quic.get_timer()
-        except Exception:  # as in `receive`
+        except Exception:  # An exception in aioquic must end only this connection, not the node.
             self._break()
             return []
         if quic.close_event is not None and (self._is_unheard or not quic.may_say_more):
@@ -324,13 +327,14 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._stalls_at)
         else:
-            # Traffic postpones both times, so they are computed only now and then.
+            # Traffic only postpones the keep-alive and the dead-peer timeout, so their deadline is cached.
             if timer >= self._rests_until:
                 self._rests_until = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._rests_until)
         if migration is not None:
             self.due = min(self.due, migration.due)
-        if quic.has_events or probes:  # new connection ids that this flight announces, or a move back
+        # Sending can cause events too: newly issued connection ids, or a reverted migration.
+        if quic.has_events or probes:
             self.collect(now)
         return flight + trials if self._paths is None else [*probes, *self._paths.route(flight), *trials]
 
@@ -341,7 +345,7 @@ class ConnectionCore:
 
     @property
     def is_over(self) -> bool:
-        """Return whether the connection has ended and its last datagrams were handed out."""
+        """Return whether the connection has ended and its last datagrams were taken for sending."""
         return self._is_broken or (self._quic.close_event is not None and not self._quic.is_close_pending)
 
     def restart(self, quic: MultipathConnection) -> None:
@@ -407,7 +411,7 @@ class ConnectionCore:
         self._table.by_cid[cid] = self
 
     def end(self) -> None:
-        """Release all memory; the end has been reported before."""
+        """Free the connection's memory; call this after its close has been reported."""
         self.phase = Phase.CLOSED
         self._quic.release()
 
@@ -522,10 +526,10 @@ class ConnectionCore:
         return self._quic.is_waiting_for_ack
 
     def ping(self, now: float) -> None:
-        """Show the peer our present address.
+        """Ping the peer, so that it sees our current address.
 
-        It follows a client, and resets a connection that it has forgotten. A peer that dialled us cannot
-        follow to a new address: if it does not answer, the connection ends soon.
+        A server migrates to that address, or sends a stateless reset if it has lost the connection. A
+        client cannot migrate to it: without an answer the connection closes soon.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
@@ -571,12 +575,12 @@ class ConnectionCore:
         self._touch()
 
     def stop_probing(self) -> None:
-        """End what ``probe`` has begun."""
+        """Stop the path probing that ``probe`` started."""
         if self._migration is not None:
             self._migration.stop_probing()
 
     def send_note(self, data: bytes) -> None:
-        """Send a note of up to ``MAX_NOTE_BYTES`` beside the streams (RFC 9221); it can get lost."""
+        """Send up to ``MAX_NOTE_BYTES`` in an unreliable DATAGRAM frame (RFC 9221)."""
         if self.phase is Phase.LIVE and not self.is_closed and self._quic.takes_note(len(data)):
             self._quic.send_datagram_frame(data)
             self._touch()
@@ -669,7 +673,7 @@ class ConnectionCore:
 
     @property
     def _stalls_at(self) -> float:
-        """When a candidate that answered is given up in favor of others; never for the last one."""
+        """When a dial drops an address that answered but then stalled; inf if no other address is left."""
         if self._paths is None or len(self._paths.candidates) < 2:
             return inf
         return self._answered_at + self._table.limits.dial_stall_s

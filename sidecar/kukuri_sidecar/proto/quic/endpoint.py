@@ -76,7 +76,8 @@ class EndpointCore:
         self._table = Table(limits, rng, self.counters, self._events, {}, {})
         self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
-        self._clients: dict[str, QuicConfiguration] = {}  # by ALPN; the node dials a handful
+        # Client configurations by ALPN; needs no limit, as the node dials only a few protocols.
+        self._clients: dict[str, QuicConfiguration] = {}
 
     # --- input ---------------------------------------------------------------------------------------------
 
@@ -131,7 +132,7 @@ class EndpointCore:
         due = [connection for connection in self.connections if now >= connection.due]
         ping_until = now
         if any(one.phase is Phase.LIVE and now >= one.ping_at for one in due):
-            # Include every connection whose keep-alive was sent along with the last one.
+            # Send keep-alives that are due within the jitter range now too, so that they share one wake-up.
             ping_until += 2 * KEEP_ALIVE_JITTER * self._table.limits.keep_alive_s
             due += [one for one in self.live if now < one.due and ping_until >= one.ping_at]
         for connection in due:
@@ -210,7 +211,7 @@ class EndpointCore:
         return len(self._table.half_open)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how full the bounds are: name -> (used, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         table, limits = self._table, self._limits
         return {
             "quic.connections": (table.live, limits.max_connections),

@@ -91,7 +91,7 @@ class AddressesAnnounced(Struct, frozen=True):
 
 
 class NoteReceived(Struct, frozen=True):
-    """The peer sent a note beside the streams, of up to ``MAX_NOTE_BYTES``. Notes can get lost."""
+    """The peer sent an unreliable DATAGRAM frame of up to ``MAX_NOTE_BYTES``."""
 
     connection: ConnectionCore
     data: bytes

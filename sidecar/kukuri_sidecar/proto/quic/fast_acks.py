@@ -53,7 +53,8 @@ class SentPacket:
         self.sent_bytes = sent_bytes
         self.pieces = pieces
         self.space = space
-        self.acks_up_to = acks_up_to  # the newest packet that it acknowledges; -1 without an ACK frame
+        # Largest packet number in this packet's ACK frame; -1 if it has no ACK frame.
+        self.acks_up_to = acks_up_to
 
     @property
     def is_ack_eliciting(self) -> bool:
@@ -66,7 +67,7 @@ class SentPacket:
     def delivery_handlers(
         self,
     ) -> list[tuple[Any, tuple[Any, ...]]]:  # Any: aioquic's callbacks have different arguments
-        """Callbacks for packets that aioquic settles itself."""
+        """Callbacks that aioquic runs when it declares this packet acknowledged or lost."""
         handlers: list[tuple[Any, tuple[Any, ...]]] = [
             (sender.on_data_delivery, (start, stop, is_end)) for sender, start, stop, is_end in self.pieces
         ]
@@ -80,12 +81,12 @@ class SentPacket:
 
 
 class FastRecovery(QuicPacketRecovery):
-    """aioquic's loss recovery, preceded by a step that settles whole flights."""
+    """aioquic's loss recovery, extended to process acknowledged packets in batches."""
 
     def on_ack_received(
         self, *, ack_rangeset: RangeSet, ack_delay: float, now: float, space: QuicPacketSpace
     ) -> None:
-        """Settle all but the newest packet of each range, then let aioquic process the rest."""
+        """Process each ACK range in one batch, except for its largest packet, which aioquic handles."""
         sent = space.sent_packets
         if len(sent) > 2:
             numbers = list(sent)
@@ -97,17 +98,17 @@ class FastRecovery(QuicPacketRecovery):
 
     def _settle(self, numbers: list[int], space: QuicPacketSpace, now: float) -> None:
         sent = space.sent_packets
-        control: Any = self._cc  # Any: only our controller takes several packets at once
+        control: Any = self._cc  # Typed Any because only BandwidthModel has ``on_bytes_acked``.
         is_model = type(control) is BandwidthModel
         size = count = 0
         acks_up_to = -1
-        sender: Any = None  # Any: aioquic's sender, None before the first
+        sender: Any = None  # The QuicStreamSender of the current byte range; None until the first range.
         start = stop = 0
         is_end = False
         for number in numbers:
-            packet: Any = sent[number]  # Any: aioquic's record or ours
+            packet: Any = sent[number]  # The record is either aioquic's QuicSentPacket or our SentPacket.
             if type(packet) is not SentPacket:
-                continue  # aioquic settles it
+                continue  # aioquic processes the packets that it sent itself.
             del sent[number]
             if packet.acks_up_to > acks_up_to:
                 acks_up_to = packet.acks_up_to

@@ -33,9 +33,11 @@ SHORT_HEADER = 0x40  # RFC 9000 section 17.3.1: form 0, fixed bit 1
 SAMPLE_AT, SAMPLE_BYTES = 4, 16  # RFC 9001 section 5.4.2, counted from the packet number
 MASK_BYTES = 16
 STREAM_WITHOUT_END, ACK = 0x08, 0x02
-IDLE_REFRESH_S = 1.0  # the idle timeout depends on the round-trip time, but takes 2 us to compute
-ACK_AT_PACKETS = 64  # a fast sender need not wait for our ACK delay; RFC 9000 section 13.2.2 recommends 2
-LONE_PACKETS = 4  # with more unacknowledged packets, the ACK delay is ``ack_delay_s``
+# The RTT-dependent idle timeout is cached for this long, because computing it takes 2 us.
+IDLE_REFRESH_S = 1.0
+# Acknowledge at once after this many packets, so a fast sender need not wait (RFC 9000 13.2.2 suggests 2).
+ACK_AT_PACKETS = 64
+LONE_PACKETS = 4  # Above this many unacknowledged packets, the shorter ACK delay ``ack_delay_s`` applies.
 # Size of a full datagram, out of the 1,200 bytes that every path carries. A smaller datagram means the
 # sender's queue is empty.
 FULL_BYTES = 1_150
@@ -82,13 +84,13 @@ def header_masks(protection: Any, samples: Iterable[bytes]) -> bytes:
 
 
 class FastReceive(MultipathConnection):
-    """Overrides ``receive_datagram``, ``receive_run`` and, for its own delays, ``acknowledge_late``."""
+    """Connection that processes common 1-RTT packets itself and passes all others to aioquic."""
 
     _receiving: Any = None  # Any: aioquic's keys and packet space of 1-RTT, once the handshake is confirmed
     _full_bytes: float = FULL_BYTES
     _is_held_up = False  # the last datagram was full: the peer may need our ACK to send more
-    _unanswered = 0  # packets since our last acknowledgement ...
-    _rides_at = inf  # ... which may travel with data from this time on
+    _unanswered = 0  # Ack-eliciting packets received since we last sent an ACK.
+    _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
     _idle_at = -1e9
     _run: StreamRun | None = None  # the newest event, while data can be added to it
@@ -162,7 +164,7 @@ class FastReceive(MultipathConnection):
         first_bits = SHORT_HEADER | keys.key_phase << 2
         decrypt, iv = keys.aead._aead.decrypt, keys.aead._iv
         expected = space.expected_packet_number
-        begin = end = -1  # packets that are processed but not recorded
+        begin = end = -1  # Range of packet numbers that were processed but not yet passed to ``_record``.
         last_first = -1
         prefix = b""
         while at < len(run):
@@ -177,7 +179,7 @@ class FastReceive(MultipathConnection):
             # Packet number (RFC 9000 appendix A.3).
             size = (first & 3) + 1
             body_at = number_at + size
-            if size == 2:  # as aioquic and we send them
+            if size == 2:  # Two-byte packet numbers are the common case: aioquic and our fast path send them.
                 short = (data[number_at] ^ masks[mask_at + 1]) << 8 | data[number_at + 1] ^ masks[mask_at + 2]
                 number = expected & -0x10000 | short
             else:

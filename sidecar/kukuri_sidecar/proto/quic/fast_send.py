@@ -52,7 +52,7 @@ class FastConnection(FastReceive):
     _has_new_cids = True  # there may be ids that the peer does not know yet
 
     def __init__(self, **arguments: Any) -> None:
-        # Any: BoundedConnection's own keyword arguments, unchanged.
+        # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self._loss = FastRecovery(
             congestion_control_algorithm=self.configuration.congestion_control_algorithm,
@@ -62,7 +62,8 @@ class FastConnection(FastReceive):
             send_probe=self._send_probe,
         )
         self._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
-        self._loss._pacer = cast("Any", self._pacer)  # Any: has the interface of aioquic's own
+        # Typed Any because our replacement has the interface of aioquic's class but is no subclass.
+        self._loss._pacer = cast("Any", self._pacer)
         self._mtu = PathMtu(self._max_datagram_size, self._limits.probed_datagram_bytes)
 
     def _arm_sending(self) -> Any:
@@ -142,11 +143,12 @@ class FastConnection(FastReceive):
         if not serve and not is_ack_due:
             return []
         flight = self._fly(serve, pair, space, now, is_ack_due=is_ack_due)
-        if len(flight) > 1 and (size := self._mtu.next_probe()):  # larger datagrams would pay off
+        # Probe for a larger MTU only when there is more data than fits into one datagram.
+        if len(flight) > 1 and (size := self._mtu.next_probe()):
             flight += self._probe(size, pair, space, now)
         return flight
 
-    # A confirmed connection has one packet space and, mostly, one path.
+    # Faster than aioquic's version: after the handshake there is one packet space, and usually one path.
     def get_timer(self) -> float | None:
         """Return when to call ``handle_timer``, as aioquic does."""
         armed = self._sending
@@ -177,7 +179,7 @@ class FastConnection(FastReceive):
         self, delivery: QuicDeliveryState, connection_id: QuicConnectionId
     ) -> None:
         super()._on_new_connection_id_delivery(delivery, connection_id)
-        self._has_new_cids = True  # the frame may be lost
+        self._has_new_cids = True  # If the NEW_CONNECTION_ID frame was lost, the id has to be sent again.
 
     def _probe(self, size: int, pair: Any, space: QuicPacketSpace, now: float) -> list[tuple[bytes, Any]]:
         """Return a PING of ``size`` bytes; its loss is no sign of congestion (RFC 9000 section 14.4)."""
@@ -214,7 +216,7 @@ class FastConnection(FastReceive):
         capacity = self._max_datagram_size - overhead
         window = control.congestion_window - control.bytes_in_flight
         packets = pacer.packets_now(now)
-        # Frames, their stream data, the newest packet they ACK.
+        # One entry per packet: encoded frames, stream ranges carried, largest packet number acknowledged.
         plan: list[tuple[bytes, list[Piece], int]] = []
         served: dict[Any, None] = {}
         is_end_left = False

@@ -16,22 +16,23 @@ class QuicLimits:
     max_connections: int = 50  # more inbound connections are refused with CONNECTION_REFUSED
     max_connections_per_ip: int = 8  # inbound; twice as many per IPv4 /24 and IPv6 /48; loopback is exempt
     max_relayed: int = 25  # inbound through relays; half of the slots are left to direct connections
-    max_dials: int = 16  # dials at once; 8 are expected, the rest is slack
+    max_dials: int = 16  # Limit on concurrent dials; twice the 8 that the dial scheduler runs.
     max_candidates: int = 32  # addresses per dial: 8 from each of four sources
 
     # Handshakes
     max_half_open: int = 32  # inbound handshakes in progress; 70-80 KiB each
     max_half_open_per_ip: int = 4  # loopback is exempt
-    handshakes_per_s: float = 40.0  # 8 % of a CPU core
+    handshakes_per_s: float = 40.0  # Inbound handshakes at this rate use 8 % of a CPU core.
     handshake_burst: int = 80
     handshakes_per_prefix_per_s: float = 4.0  # per IPv4 /24 and IPv6 /48; loopback is exempt
     handshake_prefix_burst: int = 8
-    # From this many on, an Initial is answered with a Retry, which needs no state.
+    # From this many half-open connections on, an Initial is answered with a stateless Retry.
     retry_at_half_open: int = 8
     retry_at_initials_per_s: float = 20.0
     handshake_deadline_s: float = 5.0  # absolute: packets of the peer do not extend it
-    handshake_grace_s: float = 1.0  # an older handshake is evicted when all slots are taken
-    dial_stall_s: float = 2.0  # a candidate address that answered and then went silent is dropped
+    handshake_grace_s: float = 1.0  # When all slots are taken, a handshake older than this may be evicted.
+    # A dial drops an address that answered but has not completed the handshake within this time.
+    dial_stall_s: float = 2.0
 
     # Established connections
     idle_s: float = 30.0  # the idle timeout that we announce, as iroh
@@ -44,7 +45,7 @@ class QuicLimits:
     key_update_packets: int = 1 << 22  # half of AES-GCM's confidentiality limit (RFC 9001 section 6.6)
 
     # Memory
-    streams_uni: int = 128  # opened by the peer
+    streams_uni: int = 128  # Limit on concurrent unidirectional streams that the peer opens.
     streams_bidi: int = 16
     stream_window_bytes: int = 256 * KIB
     connection_window_bytes: int = 512 * KIB  # also the limit for all reassembly buffers together

@@ -23,13 +23,17 @@ from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnec
 from kukuri_sidecar.proto.quic.paths import Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 
-PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)  # as iroh's own
-LISTEN_S = PROBES_AT_S[-1] + 1.0  # until the last probe has had time for its answer
+# Send times of the probes to one address, relative to the first; iroh uses the same schedule.
+PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)
+LISTEN_S = PROBES_AT_S[-1] + 1.0  # Responses are accepted until one second after the last probe.
 MAX_PROBED = 16  # addresses at once: 8 from records and 8 that the server announces
-MAX_RESPONSES = 4  # repeated during a move; late probes of the server must not displace its challenge
-REPEAT_S = 0.2  # ours: at most 6 KB a second outside congestion control
-MOVE_S, MOVE_RTTS = 1.2, 4  # their sum is the time for a move; iroh repeats a lost challenge within 1 s
-AVOID_S = 60.0  # an address is not used for so long after a failed move, as each one stalls the connection
+# PATH_RESPONSEs repeated during a migration; several, so late probes cannot displace the real challenge.
+MAX_RESPONSES = 4
+REPEAT_S = 0.2  # Retransmission interval during a migration; sends at most 6 KB/s outside congestion control.
+# A migration times out after MOVE_S plus MOVE_RTTS round trips; iroh repeats a lost challenge within 1 s.
+MOVE_S, MOVE_RTTS = 1.2, 4
+# An address is avoided for this long after a failed migration, as every failure stalls the connection.
+AVOID_S = 60.0
 PING, PATH_CHALLENGE, PATH_RESPONSE = b"\x01", b"\x1a", b"\x1b"
 
 
@@ -37,7 +41,8 @@ PING, PATH_CHALLENGE, PATH_RESPONSE = b"\x01", b"\x1a", b"\x1b"
 class _Move:
     """A move that the server has not acknowledged yet."""
 
-    back: Address | None  # None: this is the way back
+    # The address to return to on failure; None if this migration is itself such a return.
+    back: Address | None
     first_packet: int
     send_at: float
     ends_at: float
@@ -54,7 +59,8 @@ class Migration:
         self._paths = paths
         self._address = address
         self._key = key
-        self._probes: dict[Address, list[float]] = {}  # the times still to come
+        # Maps each address to the send times of its remaining probes.
+        self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
         self._is_invited = False  # the server was asked to probe us
         self._move: _Move | None = None
@@ -100,8 +106,8 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # One probe for each of the server's, so that a forged source address is not amplified.
-            # It gets no response yet, which would stop it from repeating its own.
+            # Send one probe per challenge received, so that a forged source address gains no amplification.
+            # Send no PATH_RESPONSE yet, because the server would then stop probing.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 
@@ -126,7 +132,8 @@ class Migration:
         if self._move and now >= self._move.ends_at:
             back, self._move = self._move.back, None
             if back:
-                if not is_mapped(self._address[0]):  # a relay may be the only way left
+                # Never avoid a relay address: it may be the only path left.
+                if not is_mapped(self._address[0]):
                     self._avoided = self._address, now + AVOID_S
                 self._move_to(back, None, now)
         move = self._move
@@ -146,5 +153,5 @@ class Migration:
         self.due = now
 
     def _challenge(self, address: Address) -> bytes:
-        """Return bytes that only somebody who receives at ``address`` gets to know."""
+        """Return PATH_CHALLENGE data that is unpredictable and specific to ``address``."""
         return hmac.digest(self._key, f"{address[0]} {address[1]}".encode(), "sha256")[:CHALLENGE_BYTES]

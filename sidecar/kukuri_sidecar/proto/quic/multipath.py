@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 MAX_ANNOUNCED = 32  # addresses that a server may announce, as iroh; further ones are ignored
 CHALLENGE_BYTES = 8  # RFC 9000 section 19.17
-REACH_OUT_BYTES = 30  # type, the longest round, an IPv6 address and a port
+REACH_OUT_BYTES = 30  # Largest REACH_OUT frame: frame type, round number, IPv6 address and port.
 
 # Transport parameters and frame types, as in noq-proto 1.6.0.
 INITIAL_MAX_PATH_ID, NAT_TRAVERSAL = 0x3E, 0x3D7F91120401
@@ -51,15 +51,16 @@ class AddressAdded(QuicEvent):
 
 
 class MultipathConnection(BoundedConnection):
-    """BoundedConnection that offers both extensions when it dials."""
+    """BoundedConnection that offers the multipath and NAT traversal extensions when it dials."""
 
     is_iroh = False  # the peer offers NAT traversal and several paths, which no sidecar does
-    path_response: bytes | None = None  # the newest PATH_RESPONSE of such a server; the owner resets it
-    announced: dict[int, SocketAddr]  # of such a server, by sequence number
+    # The latest PATH_RESPONSE from an iroh server; ``Migration`` clears it after reading.
+    path_response: bytes | None = None
+    announced: dict[int, SocketAddr]  # The addresses that an iroh server announced, by sequence number.
     _is_multipath = False
     _reach_out_limit = 0  # addresses that the server accepts in one round
     _round = 0
-    _reach_outs: tuple[SocketAddr, ...] = ()  # still to be sent
+    _reach_outs: tuple[SocketAddr, ...] = ()  # Our addresses that still have to be sent in REACH_OUT frames.
 
     def reach_out(self, addresses: Sequence[SocketAddr]) -> None:
         """End the last round and ask the server to probe ``addresses``, if it has negotiated that."""
@@ -77,11 +78,11 @@ class MultipathConnection(BoundedConnection):
 
     @property
     def newest_acked(self) -> int:
-        """Number of our newest 1-RTT packet that the peer has acknowledged."""
+        """Largest 1-RTT packet number that the peer has acknowledged."""
         return self._space.largest_acked_packet
 
     def untracked_packet(self, frames: bytes, *, is_padded: bool) -> bytes:
-        """Return a datagram that congestion control neither holds back nor misses when it is lost."""
+        """Return a datagram with ``frames`` that bypasses congestion control and loss detection."""
         builder = QuicPacketBuilder(
             host_cid=self.host_cid,
             peer_cid=self._peer_cid.cid,

@@ -17,7 +17,7 @@ from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
 RATE_GAIN = 1.25  # RFC 9002 section 7.7: slightly faster than the window, so that the window stays the limit
 BURST_S = 0.010  # two intervals of batched sends; one burst may lengthen a bottleneck's queue by this much
-UNPACED = 1 << 20  # packets; only the congestion window limits them
+UNPACED = 1 << 20  # A packet allowance so large that only the congestion window limits sending.
 MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # aioquic's own limits
 
 
@@ -37,7 +37,8 @@ class Pacer:
         rate = RATE_GAIN * congestion_window / max(smoothed_rtt, MIN_PACKET_S)
         size = self.max_datagram_size
         self.packet_time = min(max(size / rate, MIN_PACKET_S), MAX_PACKET_S)
-        burst = max(2 * size, min(congestion_window // 4, 16 * size))  # as aioquic
+        # This is aioquic's formula for the burst size.
+        burst = max(2 * size, min(congestion_window // 4, 16 * size))
         self.bucket_max = max(burst / rate, BURST_S)
         self.bucket_time = min(self.bucket_time, self.bucket_max)
 

@@ -15,7 +15,7 @@ class PacketWindow:
 
     def __init__(self) -> None:
         self._newest = -1
-        self._bits = 0  # the lowest bit is the newest packet
+        self._bits = 0  # Bit n is set if packet number ``_newest - n`` was received.
 
     def add(self, packet_number: int) -> None:
         """Add one packet number."""

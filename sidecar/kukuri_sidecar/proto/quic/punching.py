@@ -22,7 +22,7 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
 
 PINGS_AT_S = (0.0, 0.1, 0.3)  # repeated, because a ping may get lost or arrive before the other NAT is ready
-ASK_AGAIN_S = 0.5  # the request or its answer was lost
+ASK_AGAIN_S = 0.5  # An address request is repeated if it is not answered within this time.
 MAX_ASKS = 3
 MAX_UNANSWERED = 3  # attempts before we take the peer for a plain iroh node, which never answers
 MAX_NUMBER = 0xFFFF

@@ -144,7 +144,8 @@ class RawKeyContext(tls.Context):
         self.found_peer = peer.endpoint_id
         if self._expected_peer is not None and peer.endpoint_id != self._expected_peer:
             raise tls.AlertBadCertificate("peer has another EndpointId than the one dialled")
-        self._peer_certificate = cast("Any", peer)  # Any: replaces an x509.Certificate
+        # The cast is needed because aioquic expects an x509.Certificate here.
+        self._peer_certificate = cast("Any", peer)
 
     # Overrides aioquic's method, which continues without client authentication if the list is empty.
     def _server_handle_certificate(self, input_buf: Buffer) -> None:
