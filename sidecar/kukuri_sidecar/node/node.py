@@ -90,7 +90,7 @@ class Node:
         path = options.data_dir or default_data_dir()
         profile = await anyio.to_thread.run_sync(Profile.open, path)
         try:
-            return await anyio.to_thread.run_sync(lambda: cls(begin(options, profile), emit))
+            return cls(await anyio.to_thread.run_sync(begin, options, profile), emit)
         except BaseException:
             profile.close()
             raise
