@@ -107,7 +107,7 @@ check: setup ##* format, lint, types, import rules, schema drift, dead links
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/check_docs.py
 
-interop: setup $(BINARY) ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
+interop: setup $(BINARY) .cache/debian/.ready ## real Rust iroh-gossip peers (needs cargo; the build is cached outside the clone)
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	$(PY) -m pytest -m interop $(ARGS)
@@ -204,6 +204,11 @@ nat: setup ## [ARGS="--only home cone --parts names"]: who meets whom through wh
 	@build/need.sh cargo
 	tests/peers/build_rust_peers.sh
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat.py $(ARGS)
+
+nat-iroh: setup .cache/debian/.ready ## direct paths between a sidecar and a plain iroh node, also with lost packets (root)
+	@build/need.sh cargo
+	tests/peers/build_rust_peers.sh
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/nat_iroh.py $(ARGS)
 
 faults: setup ## break one thing after the other in a lab: does `doctor` name it first? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_diagnostics.py
