@@ -1,4 +1,4 @@
 """Network drivers: the only layer that uses sockets and the wall clock.
 
-Knows bytes and addresses, but no topics and no JSON.
+This layer transports bytes between addresses. It must not depend on gossip topics or on JSON-RPC.
 """

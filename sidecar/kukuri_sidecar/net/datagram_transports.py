@@ -1,4 +1,4 @@
-"""Transports for the datagrams of a QUIC endpoint: its UDP sockets, and relays for peers behind them."""
+"""Sends and receives the datagrams of a QUIC endpoint, over UDP sockets or through relay servers."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ from kukuri_sidecar.net.relay_paths import Address, RelayPaths, is_relayed
 from kukuri_sidecar.net.udp import BATCH, Datagram, UdpCounters, UdpSocket, UdpSockets
 from kukuri_sidecar.wire.addr import SocketAddr
 
-MAX_DRAIN_BATCHES = 32  # about what a socket buffer of 2 MiB holds
+# Limit on the batches that ``drain`` reads per socket, about enough to empty a 2 MiB receive buffer.
+MAX_DRAIN_BATCHES = 32
 
 
 class DatagramTransports:
-    """The transports of one endpoint. Set ``sockets`` first; they can be replaced in operation."""
+    """The UDP sockets and relays of one endpoint. Assign ``sockets`` before calling ``serve``."""
 
     def __init__(self, relays: RelayPaths | None, on_batch: Callable[[list[Datagram]], None]) -> None:
         self.relays = relays
@@ -27,23 +28,23 @@ class DatagramTransports:
 
     @property
     def bound(self) -> tuple[SocketAddr, ...]:
-        """The addresses of the sockets."""
+        """The local addresses to which the UDP sockets are bound."""
         return () if self.sockets is None else tuple(udp.address for udp in self.sockets.sockets)
 
     @property
     def counters(self) -> UdpCounters:
-        """Counters of the sockets."""
+        """The traffic and error counters of the UDP sockets."""
         return UdpCounters() if self.sockets is None else self.sockets.counters
 
     def carried(self) -> tuple[int, int]:
-        """Return the bytes of all datagrams sent and received."""
+        """Return (bytes sent, bytes received), summed over UDP and relays."""
         udp, relays = self.counters, self.relays
         if relays is None:
             return udp.bytes_sent, udp.bytes_received
         return udp.bytes_sent + relays.bytes_sent, udp.bytes_received + relays.bytes_received
 
     def serve(self, tasks: TaskGroup) -> None:
-        """Read all sockets from now on, in tasks of this group."""
+        """Start a reader task in ``tasks`` for each socket that does not have one yet."""
         self._tasks = tasks
         for udp in () if self.sockets is None else self.sockets.sockets:
             if udp not in self._serving:
@@ -51,19 +52,19 @@ class DatagramTransports:
                 tasks.start_soon(self._serve, udp, scope)
 
     def gone(self, sockets: UdpSockets) -> list[UdpSocket]:
-        """Return our sockets that are not among ``sockets``."""
+        """Return the current sockets that would be closed by switching to ``sockets``."""
         return [udp for udp in self.running().sockets if udp not in sockets.sockets]
 
     def replace(self, sockets: UdpSockets) -> None:
-        """Use ``sockets`` from now on; close ours that are not among them."""
+        """Switch to ``sockets``, and close each previous socket that is no longer used."""
         gone, self.sockets = self.gone(sockets), sockets
-        assert self._tasks is not None  # noqa: S101 - they serve
+        assert self._tasks is not None  # noqa: S101 - serve() has stored the task group
         self.serve(self._tasks)
         for udp in gone:
             self._serving.pop(udp).cancel()
 
     def running(self) -> UdpSockets:
-        """Return the sockets; ShuttingDown when there are none."""
+        """Return the UDP sockets. Raises ShuttingDown if the endpoint has no sockets."""
         if self.sockets is None:
             raise ShuttingDown("the endpoint does not run")
         return self.sockets
@@ -85,7 +86,7 @@ class DatagramTransports:
         return self.sockets.send(direct) + self.relays.send(relayed)
 
     def hold(self, *, is_held: bool) -> None:
-        """Leave datagrams in the sockets for ``drain``, or (False) read them again as they arrive."""
+        """Pause reading from the sockets if ``is_held``, else resume. ``drain`` works even while paused."""
         for udp in () if self.sockets is None else self.sockets.sockets:
             udp.hold(is_held)
 
@@ -101,7 +102,7 @@ class DatagramTransports:
         return waiting
 
     def in_words(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
-        """Put relay URLs into a dial's error, in place of the virtual addresses that stand for them."""
+        """Return a dial error that names relay URLs instead of our internal placeholder addresses."""
         relays, tried = self.relays, list(tried)
         if relays is None or not any(map(is_relayed, tried)):
             return error
@@ -115,5 +116,6 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        # Only a replaced socket gets here; at shutdown the endpoint closes the sockets after its last frames.
+        # This line runs only when ``replace`` cancels ``scope``. At shutdown the whole task is cancelled,
+        # which leaves the socket open so that the endpoint can still send its CONNECTION_CLOSE frames.
         udp.close()

@@ -18,7 +18,8 @@ _log = logging.getLogger(__name__)
 MAX_ANSWERING = 256
 MAX_CONNECTIONS = 64  # TCP connections beyond this number are closed at once
 TCP_S = 5.0  # timeout for reading one TCP query and sending its answer
-# How often to try for a port that is free for both UDP and TCP; on a busy machine one in ten is taken.
+# Number of attempts to find a port that is free for both UDP and TCP. On a busy machine, one in ten free UDP
+# ports is in use for TCP.
 PORT_ATTEMPTS = 16
 _LENGTH_BYTES = 2  # over TCP, each DNS message has a length prefix (RFC 1035 section 4.2.2)
 

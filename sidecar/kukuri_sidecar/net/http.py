@@ -31,7 +31,8 @@ MAX_BODY_BYTES = 4_096
 MAX_CONNECTIONS = 8  # size of the connection pool for each server
 # Idle connections outlast iroh's 5-minute republish interval, so the next publish can reuse them.
 KEEP_ALIVE_S = 360.0
-# A GET on a reused connection is retried on a new one after this long, as the NAT mapping may have expired.
+# A GET on a reused connection is retried on a new connection after this long without a response, because a
+# NAT may have silently dropped the idle connection.
 REUSE_PATIENCE_S = 2.0
 CONNECT_TIMEOUT_S = 5.0
 
@@ -46,7 +47,7 @@ class HttpAnswer:
 
 
 class HttpClient:
-    """Client of one server; connections stay open between requests."""
+    """HTTP client for a single server, which keeps connections open between requests."""
 
     def __init__(self, url: str, proxy_url: str | None, max_body_bytes: int = MAX_BODY_BYTES) -> None:
         """Both URLs are http or https; ``url`` may include a path, ``proxy_url`` may not."""
@@ -58,9 +59,9 @@ class HttpClient:
     async def request(
         self, method: str, path: str, body: bytes = b"", headers: Iterable[tuple[str, str]] = ()
     ) -> HttpAnswer:
-        """Return the response, whatever its status.
+        """Send a request and return the response, even if it has an error status.
 
-        Raises RelayUnavailable; the caller sets the time limit.
+        Raises RelayUnavailable if the exchange fails. The caller must apply an overall timeout.
         """
         if self._pool is None:
             loaded = await to_thread.run_sync(load_client, needs_tls(self._url, self._proxy_url))
@@ -168,7 +169,7 @@ def load_client(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLCo
             *_: Any,
             **__: Any,
         ) -> httpcore.AsyncNetworkStream:
-            """Connect; raises ConnectTimeout or ConnectError."""
+            """Open a TCP connection. Raises httpcore's ConnectTimeout or ConnectError on failure."""
             from httpcore._backends.anyio import AnyIOStream
 
             try:

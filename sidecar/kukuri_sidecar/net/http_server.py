@@ -1,6 +1,6 @@
 """HTTP/1.1 server on one port, for small plain bodies. TLS is left to a reverse proxy.
 
-h11 implements the protocol; this module enforces the limits.
+The h11 library parses HTTP; this module adds timeouts and limits on sizes and connections.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from kukuri_sidecar.wire.http_date import encode_http_date
 _log = logging.getLogger(__name__)
 
 MAX_CONNECTIONS = 512  # connections beyond this number are closed at once; each takes 20 KiB
-MAX_HEADER_BYTES = 8_192  # most HTTP servers have the same limit
+MAX_HEADER_BYTES = 8_192  # limit on the size of a request's headers, the same as in most HTTP servers
 IDLE_S = 75.0  # keep-alive timeout between two requests, the same as nginx's default
 REQUEST_S = 10.0  # timeout for reading a request and sending its response
 READ_BYTES = 4_096
@@ -183,5 +183,8 @@ async def _send(
 
 
 def _encoded(headers: dict[str, str]) -> list[tuple[bytes, bytes]]:
-    """Encode headers as Latin-1 bytes: h11 rejects non-ASCII strings, which echoed request data may hold."""
+    """Encode headers as Latin-1 bytes.
+
+    A header may echo non-ASCII text from the request, which h11 would reject if passed as ``str``.
+    """
     return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers.items()]

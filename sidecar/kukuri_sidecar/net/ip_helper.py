@@ -14,7 +14,8 @@ _IS_UP = 1  # IfOperStatusUp in the Windows API: the adapter is connected
 _BUFFER_BYTES = 15_000  # the initial buffer size that Microsoft recommends for GetAdaptersAddresses
 _OVERFLOW = 111
 _INDIRECT = 4  # MIB_IPROUTE_TYPE_INDIRECT: the route's next hop is a router
-# An address is usable if its DadState is IpDadStateDeprecated (3) or IpDadStatePreferred (4).
+# Lowest DadState (duplicate address detection state) at which an address is usable. The usable states are
+# IpDadStateDeprecated (3) and IpDadStatePreferred (4).
 _IS_VALID = 3
 _SOCKADDR_IN6_BYTES = 28
 # Windows lists placeholder addresses with this prefix for an adapter that has no IPv6 DNS server.

@@ -44,7 +44,8 @@ class MemoryTrimmer:
             return
         if used > self._least + SPARE_BYTES:
             if used > self._left + SPARE_BYTES:
-                # Usage has grown again since the last trim: collect garbage at the next check.
+                # Usage has grown since the last trim, so only trim now and defer the slower garbage
+                # collection to the next check.
                 self._search_at = now + LOOK_S
             is_thorough = now >= self._search_at
             self._release(is_thorough)

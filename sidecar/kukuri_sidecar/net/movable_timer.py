@@ -10,7 +10,8 @@ import anyio
 
 from kukuri_sidecar.net.clock import whole_ms
 
-# A deadline postponed by at most this much does not reschedule the timer: every packet shifts it a little.
+# The timer is not rescheduled if its deadline is postponed by at most this much. That saves work, because
+# almost every packet postpones the deadline slightly.
 SLACK_S = 0.02
 
 

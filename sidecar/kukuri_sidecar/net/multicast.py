@@ -99,7 +99,7 @@ class GroupSocket:
                     received(data, address[0].partition("%")[0])
 
     def send(self, data: bytes) -> bool:
-        """Send to the group on this link; return whether it was sent. Never blocks."""
+        """Multicast ``data`` on this interface without blocking; return whether the send succeeded."""
         try:
             self._socket.sendto(data, self._group)
         except OSError as exc:  # the link is down, or has no route for multicast
@@ -109,7 +109,7 @@ class GroupSocket:
         return True
 
     def close(self) -> None:
-        """Leave the group; ``run`` ends."""
+        """Close the socket, which leaves the multicast group and makes ``run`` return."""
         anyio.notify_closing(self._socket)
         self._socket.close()
 
@@ -190,7 +190,7 @@ class Multicast:
         return tuple(dict.fromkeys(udp.link for udp in self._sockets))
 
     def close(self) -> None:
-        """Leave all groups."""
+        """Close all mDNS sockets."""
         for udp in self._sockets:
             udp.close()
         self._sockets.clear()

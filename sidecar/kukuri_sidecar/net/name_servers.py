@@ -16,7 +16,7 @@ RESOLV_CONF = Path("/etc/resolv.conf")
 
 
 def system_servers() -> tuple[Address, ...]:
-    """Return up to three servers in the system's order. Reads a file, and so may block."""
+    """Return the system's first three DNS servers. This may block, because it reads a file."""
     if sys.platform == "win32":
         from kukuri_sidecar.net.ip_helper import dns_servers
 

@@ -45,7 +45,7 @@ class SystemChange(StrEnum):
 
 
 async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> None:
-    """Call ``changed`` whenever something may have changed, until cancelled."""
+    """Call ``changed`` after each possible network change and each system resume, until cancelled."""
     kernel = _open_netlink()
     try:
         async with anyio.create_task_group() as tasks:
@@ -117,7 +117,7 @@ def _open_netlink() -> socket.socket | None:
 
 
 class DefaultRoutes:
-    """The default routes, as reported by rtnetlink. The first dump is the baseline, not a change."""
+    """Tracks the default routes from rtnetlink messages. The initial route dump is not a change."""
 
     def __init__(self) -> None:
         self._gateways: dict[tuple[int, ...], bytes] = {}  # (family, interface, metric) -> gateway

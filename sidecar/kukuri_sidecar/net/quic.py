@@ -1,9 +1,8 @@
-"""QUIC endpoint on our UDP sockets: dials and accepts, and calls each connection's user synchronously.
+"""Runs the QUIC endpoint on UDP sockets, under asyncio or trio.
 
-Everything that a user sends while it is called leaves together, with one transmit per connection. Data sent
-at other times leaves at the end of the event loop iteration, or with the next batch
-(proto/quic/send_batcher.py). Runs
-on asyncio and on trio.
+Each connection has a handler (``ConnectionUser``), whose callbacks are called synchronously. Data written
+inside the callbacks is sent together right after them. Data written at other times is sent at the end of the
+event loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
 """
 
 from __future__ import annotations
@@ -69,16 +68,17 @@ __all__ = [
     "QuicLimits",
 ]
 
-ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104  every interface: that is what a peer is for
+ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104 - peers must be able to reach us on every interface
 
 
-# A timer this late means that our process stalled, so the sockets are read before any peer times out.
+# A timer that fires this late means that our process stalled. We then read the sockets before handling
+# timeouts, so that peers whose packets are waiting there are not declared dead.
 STALL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class QuicConfig:
-    """Addresses to bind (port 0: any free one) and limits to observe."""
+    """The local addresses and the limits of a QUIC endpoint. Port 0 binds any free port."""
 
     bind_v4: SocketAddr | None = ANY_V4
     bind_v6: SocketAddr | None = None
@@ -86,13 +86,13 @@ class QuicConfig:
 
 
 class DialCounters:
-    """Results of dials: each one led to a connection, failed, was cancelled or is in progress."""
+    """Statistics on outbound connection attempts and their results."""
 
     __slots__ = ("attempts", "failures", "last_error", "successes")
 
     def __init__(self) -> None:
         self.attempts = 0
-        self.successes = Latencies()  # time from the first packet to the established connection
+        self.successes = Latencies()  # Handshake durations of the successful dials.
         self.failures: dict[str, int] = {}  # Number of failed dials for each error kind.
         self.last_error: str | None = None
 
@@ -115,7 +115,7 @@ class _Dial:
 
 
 class QuicEndpoint:
-    """All QUIC connections of one identity, on its own sockets."""
+    """A QUIC endpoint that owns its UDP sockets, and dials and accepts connections with one key pair."""
 
     def __init__(
         self,
@@ -130,13 +130,12 @@ class QuicEndpoint:
         moved: Callable[[Connection], None] = lambda _: None,
         noted: Callable[[Connection, bytes], None] = lambda *_: None,
     ) -> None:
-        """``accept`` returns the user of an inbound connection, or None to refuse it.
+        """``accept`` returns the handler for an inbound connection, or None to refuse the connection.
 
-        ``relays`` carries datagrams to the virtual addresses that it has assigned; those it receives must be
-        passed to ``relayed``. ``moved`` is called when a peer's address has changed, ``noted`` with each note
-        of a peer.
-
-        ``other_datagrams`` gets what is not QUIC (``demux.classify``); without it such datagrams are dropped.
+        ``relays`` sends datagrams through relay servers; the caller must pass datagrams received from relays
+        to the method ``relayed``. ``moved`` is called when a peer's address changes. ``noted`` is called with
+        the payload of each QUIC DATAGRAM frame. ``other_datagrams`` is called with non-QUIC datagrams, which
+        are dropped if it is None.
         """
         self.dials = DialCounters()
         # Called when an iroh peer announces a new address of its own.
@@ -150,7 +149,7 @@ class QuicEndpoint:
         self._core = EndpointCore(secret, alpns=alpns, limits=_feasible(config.limits), rng=rng)
         self._connections: dict[ConnectionCore, Connection] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
-        self._work = anyio.Event()  # set when ``_flush_loop`` has something to do
+        self._work = anyio.Event()  # Setting this event makes ``_flush_loop`` transmit pending data.
         self._alarm = MovableTimer()
         self._beat = SendBatcher()
         self._is_pumping = False
@@ -179,15 +178,15 @@ class QuicEndpoint:
 
     @property
     def udp_counters(self) -> UdpCounters:
-        """Counters of the sockets."""
+        """The traffic and error counters of the UDP sockets."""
         return self._carriers.counters
 
     def carried(self) -> tuple[int, int]:
-        """Return the bytes of all datagrams sent and received, by UDP and through relays."""
+        """Return (bytes sent, bytes received), summed over UDP and relays."""
         return self._carriers.carried()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Bind and serve until cancelled, then close all connections. OSError when binding fails."""
+        """Bind and serve until cancelled, then close all connections. Raises OSError if binding fails."""
         self._carriers.sockets = UdpSockets(self._config.bind_v4, self._config.bind_v6)
         try:
             async with anyio.create_task_group() as group:
@@ -201,27 +200,27 @@ class QuicEndpoint:
             self._carriers.sockets.close()
 
     def configure(self, limits: QuicLimits) -> None:
-        """Apply other limits; see ``EndpointCore.configure``."""
+        """Apply new limits without closing any connection."""
         self._core.configure(_feasible(limits))
         self.wake()
 
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
-        """Bind other addresses for ``move``; OSError when that fails.
+        """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.
 
-        Unused ones must be passed to ``release``. ``anew``: take another port wherever the port was not
-        requested.
+        Pass the result to ``move`` to switch to the sockets, or to ``release`` to discard them. With
+        ``anew``, an address with port 0 gets a new socket instead of reusing the current socket.
         """
         return UdpSockets(v4, v6, self._running(), anew=anew)
 
     def release(self, sockets: UdpSockets) -> None:
-        """Close sockets that ``bind`` has bound and that are not used."""
+        """Discard the result of ``bind``: close its sockets, except those that the endpoint is using."""
         sockets.close(but=self._carriers.sockets)
 
     def move(self, sockets: UdpSockets) -> bool:
-        """Use ``sockets`` from now on, and close ours that are not among them; return whether any differ.
+        """Switch to ``sockets`` and close the replaced sockets; return whether anything changed.
 
-        A peer that we dialled follows us to the new address. One that dialled us cannot (RFC 9000 section 9),
-        so we close its connection.
+        Outbound connections migrate to the new sockets. Inbound connections on a replaced socket are closed,
+        because a QUIC server cannot migrate (RFC 9000 section 9).
         """
         gone = self._carriers.gone(sockets)
         if not gone and len(self._running().sockets) == len(sockets.sockets):
@@ -245,13 +244,13 @@ class QuicEndpoint:
         *,
         timeout_s: float,
     ) -> Connection:
-        """Connect over all ``addresses`` at once; the first that proves to be ``endpoint_id`` wins.
+        """Dial all ``addresses`` at once, and use the first that authenticates as ``endpoint_id``.
 
-        With None the first endpoint that answers is accepted; ``Connection.peer`` tells its id.
+        If ``endpoint_id`` is None, any endpoint is accepted. ``user_for`` is called to create the
+        connection's handler as soon as the handshake completes. Cancelling this call closes the connection.
 
         Raises NoAddresses, DialTimeout, HandshakeFailed, IdentityMismatch, Refused, Offline, LimitReached, or
-        UdpBlocked when this machine forbids sending. ``user_for`` returns the connection's user as soon as it
-        is established, before this method returns. Cancelling ends the attempt, or closes the connection.
+        UdpBlocked if a local firewall forbids sending.
         """
         usable = self.usable(addresses)
         if not usable:
@@ -283,7 +282,7 @@ class QuicEndpoint:
         return dial.connection
 
     def add_addresses(self, endpoint_id: EndpointId, addresses: Sequence[SocketAddr]) -> bool:
-        """Add addresses to the dials of ``endpoint_id`` in progress; return whether there are any."""
+        """Add addresses to all running dials of ``endpoint_id``; return False if there is no such dial."""
         usable = self.usable(addresses)
         dials = [core for core in self._dials if core.peer == endpoint_id]
         for core in dials:
@@ -297,15 +296,15 @@ class QuicEndpoint:
         return [address for address in dict.fromkeys(addresses) if self._carriers.reaches(address)]
 
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
-        """Return the address by which ``dial`` reaches a peer behind a relay, and connect to the relay.
+        """Return a placeholder address with which ``dial`` reaches the peer through the relay at ``url``.
 
-        None without relays.
+        Connects to the relay if needed. Returns None if relays are disabled or a relay limit is reached.
         """
         relays = self._carriers.relays
         return relays.address(url, endpoint_id) if relays else None
 
     def relay_url(self, address: tuple[str, int]) -> str | None:
-        """Return the relay that a virtual address leads through."""
+        """Return the URL of the relay behind a placeholder address; None for any other address."""
         relays = self._carriers.relays
         return relays.url_of(address) if relays else None
 
@@ -321,12 +320,12 @@ class QuicEndpoint:
         self.wake()
 
     def send_datagrams(self, datagrams: Sequence[Datagram]) -> None:
-        """Send datagrams of another protocol on the shared sockets; those that cannot be sent are lost."""
+        """Send non-QUIC datagrams, such as DHT queries, on the endpoint's sockets, ignoring send errors."""
         if self._carriers.sockets is not None:
             self._carriers.sockets.send(datagrams)
 
     def relayed(self, batch: list[Datagram]) -> None:
-        """Process datagrams that came through relays, with the virtual addresses of their senders."""
+        """Process datagrams received from relays, each paired with its sender's placeholder address."""
         now = anyio.current_time()
         self._core.receive(batch, now)
         self._pump(now)
@@ -339,7 +338,7 @@ class QuicEndpoint:
         self._pump(anyio.current_time())
 
     async def close_all(self, code: int, reason: str, grace_s: float) -> None:
-        """Close every connection; wait up to ``grace_s`` until users were told and the frames were sent."""
+        """Close all connections, and wait up to ``grace_s`` to notify the peers and the handlers."""
         with anyio.move_on_after(grace_s):
             for connection in self.connections:
                 connection.close(code, reason)
@@ -354,7 +353,7 @@ class QuicEndpoint:
         return self._carriers.running()
 
     def wake(self) -> None:
-        """Transmit at the end of this event loop iteration, or with the next batch."""
+        """Schedule a transmit for the end of this event loop iteration, unless one is coming anyway."""
         if not self._is_pumping and not self._beat.is_on:
             self._work.set()
 
@@ -394,7 +393,7 @@ class QuicEndpoint:
             self._carriers.hold(is_held=False)
 
     def _pump(self, now: float) -> None:
-        """Deliver events to the users and transmit, until nothing is left of either."""
+        """Dispatch events to the connection handlers and send datagrams, until neither is pending."""
         if self._is_pumping:
             return
         core = self._core
@@ -436,7 +435,7 @@ class QuicEndpoint:
                 case Closed():
                     del self._connections[core]
                     connection.user.closed(connection, event.lost)
-                    connection.user = NOBODY  # breaks a reference cycle
+                    connection.user = NOBODY  # Break the reference cycle between connection and handler.
                 case Established() | DialFailed():
                     raise LocalProtocolError("an established connection cannot be established again")
         elif type(event) is Established:

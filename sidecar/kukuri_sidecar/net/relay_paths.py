@@ -1,9 +1,8 @@
-"""Virtual addresses for peers behind relays: QUIC sees one IPv6 address per peer and relay, as in iroh.
+"""Gives each (relay, peer) pair a virtual IPv6 address, so that QUIC can treat a relay like a UDP path.
 
-The addresses lie in iroh's unique local (ULA) prefix, are valid only in this process and never reach a UDP
-socket. Each consists of a hash of the relay's URL and the first bytes of the peer's id, so it can be
-recomputed after eviction. Equivalent URLs share one connection, because a relay delivers only to the newest
-connection of an endpoint id.
+The addresses use iroh's unique local (ULA) prefix and never reach a socket. Each is derived from the relay's
+URL and the peer's id, so the same pair always gets the same address. Different spellings of a relay's URL
+share one connection, because a relay delivers only to the newest connection of an endpoint id.
 """
 
 from __future__ import annotations
@@ -32,7 +31,8 @@ MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB wit
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
 # Size of the LRU table of virtual addresses. An evicted entry is recreated by the peer's next datagram.
 MAX_PATHS = 4_096
-IDLE_S = 60.0  # as iroh: a relay other than our home relay is disconnected after this time without datagrams
+# A relay that is not in ``RelayPaths.kept`` is disconnected after this long without datagrams, as in iroh.
+IDLE_S = 60.0
 
 _log = logging.getLogger(__name__)
 
@@ -58,7 +58,7 @@ class RelayPaths:
         token_for: Callable[[str], str | None],
         changed: Callable[[], None],
     ) -> None:
-        """``receive`` gets datagrams with their senders' virtual addresses.
+        """``receive`` is called with incoming datagrams, each paired with its sender's virtual address.
 
         ``changed`` is called when the state of a relay has changed.
         """
@@ -79,7 +79,7 @@ class RelayPaths:
         self._tasks: TaskGroup | None = None
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Maintain the connections until cancelled."""
+        """Run the relay connections and periodically close the idle ones, until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             task_status.started()
@@ -88,7 +88,10 @@ class RelayPaths:
                 self._leave_idle()
 
     def link(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay, opening it if needed; None at a limit or if relays are off."""
+        """Return the connection to a relay, opening it if needed.
+
+        Returns None if relays are disabled, or if a limit forbids opening another connection.
+        """
         key = relay_key(url)
         link = self._links.get(key)
         if link is None:
@@ -163,7 +166,7 @@ class RelayPaths:
         return bool(self._paths)
 
     def url_of(self, address: Address) -> str | None:
-        """Return the relay that a virtual address leads to."""
+        """Return the URL of the relay behind a virtual address; None if the address is unknown."""
         path = self._paths.get(SocketAddr(*address))
         if path is None:
             return None
@@ -188,7 +191,7 @@ class RelayPaths:
         return lost
 
     def link_in_use(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay; open it again if it was closed while a peer still needs it."""
+        """Return the connection to a relay, reopening it if needed, without skipping a reconnect backoff."""
         return self._links.get(url) or self.link(url)
 
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
@@ -219,7 +222,10 @@ class RelayPaths:
                 self._leave(key)
 
     def _leave_one(self) -> bool:
-        """Evict the least recently used relay that is not connected and not in ``kept``; False if none."""
+        """Evict the least recently used relay that is disconnected and not pinned by ``kept``.
+
+        Returns False if there is no such relay.
+        """
         others = [
             link for key, link in self._links.items() if not is_among(key, self.kept) and not link.is_served
         ]

@@ -77,9 +77,8 @@ class UdpSocket:
     def __init__(self, bind: SocketAddr, counters: UdpCounters, before: UdpSocket | None = None) -> None:
         """Bind the socket. Raises OSError, with the address as ``filename``, if it is in use or not local.
 
-        ``before`` is the socket being replaced, and may still hold the same port. That overlap is not
-        supported on Windows, where the necessary socket option would let any program bind the port and take
-        our datagrams.
+        ``before`` is the socket being replaced. If it has the same port, SO_REUSEADDR lets both sockets share
+        the port. This is not done on Windows, where that option would let any program take our datagrams.
         """
         self.wanted = bind
         self._counters = counters
@@ -347,7 +346,10 @@ class UdpSockets:
 
 
 def _is_denied(exc: OSError, address: Address) -> bool:
-    """Return whether a local firewall caused a send error. EACCES is normal for a broadcast (ip(7))."""
+    """Return whether a local firewall caused a send error.
+
+    EACCES does not count for a broadcast address, where it only means that SO_BROADCAST is off (ip(7)).
+    """
     is_broadcast = address[0].endswith(".255")
     return exc.errno == errno.EPERM or (exc.errno == errno.EACCES and not is_broadcast)
 

@@ -1,4 +1,4 @@
-"""Port forwarding by a UPnP router: found by a search in the local network, then controlled by HTTP."""
+"""UPnP port forwarding: discovers the router with SSDP, then requests port mappings with SOAP."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def _port(outer_port: int) -> dict[str, str]:
 
 
 async def _search(own_host: str, gateway: str) -> str:
-    """Return the URL of the gateway's description; waits for ever when it does not answer."""
+    """Send an SSDP search and return the URL of the gateway's device description. Has no timeout."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.setblocking(False)
         try:
@@ -136,7 +136,7 @@ async def _call(service: upnp.UpnpService, action: str, arguments: Mapping[str, 
 
 
 async def _ask(method: str, url: str, body: bytes = b"", headers: Sequence[tuple[str, str]] = ()) -> bytes:
-    """Return the body of a successful response, on a new connection. Raises RouterRefuses."""
+    """Send an HTTP request to the router and return the response body. Raises RouterRefuses on failure."""
     parts = urlsplit(url)
     path = parts.path.lstrip("/") + (f"?{parts.query}" if parts.query else "")
     client = HttpClient(f"http://{parts.netloc}", None, upnp.MAX_DOCUMENT_BYTES)

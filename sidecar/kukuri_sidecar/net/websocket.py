@@ -23,10 +23,11 @@ if TYPE_CHECKING:
     from wsproto.connection import Connection
 
 READ_BYTES = 65_536
-# Base limit on the frames in one read. Parsing a frame takes 8 us, so a flood of empty frames would block the
-# event loop for 0.3 s per 64 KiB.
+# One read may contain this many frames, plus one per LEAST_FRAME_BYTES read. Without a limit, parsing a flood
+# of empty frames would block the event loop for 0.3 s per 64 KiB.
 MAX_SMALL_FRAMES = 64
-# The frame limit grows by one per this many bytes read. A frame with a real datagram has at least 50 bytes.
+# Each read is allowed one more frame per this many bytes. Honest traffic stays within that limit, because a
+# frame that carries a datagram has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
 SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
@@ -68,7 +69,8 @@ class WebSocket:
         """Wait for at least one message and return all that arrived. Raises WebSocketEnded once closed."""
         messages: list[bytes] = []
         while not messages:
-            if self._end is not None:  # after a close frame, wsproto would buffer data without parsing it
+            # Stop reading after a close frame, because wsproto would buffer further data without limit.
+            if self._end is not None:
                 raise self._end
             data, self._leftover = self._leftover or await self._read(), b""
             if not data:

@@ -1,17 +1,18 @@
 """QUIC v1 with raw public keys, on aioquic's sans-IO core, with every buffer bounded.
 
-Works on datagrams and time; knows no sockets and no gossip. Implements RFC 9000, 9001, 9002 and 7250,
-compatible with iroh's endpoints. Read in this order: ``limits``, ``endpoint``, ``connection``, ``bounded``,
-``rpk``; then ``fast_receive`` and ``fast_send``, which handle frequent packets in fewer steps than aioquic.
+This package does no I/O: the caller passes in datagrams and the current time. It implements RFC 9000, 9001,
+9002 and 7250 and is compatible with iroh. Start reading at ``limits``, ``endpoint`` and ``connection``.
 
-It extends aioquic by subclassing: ``rpk`` authenticates both sides by raw public keys, ``bounded`` ties flow
-control to what the application has read (stock aioquic grants credit for data that nobody has
-read), ``congestion`` tolerates random loss, ``endpoint``, ``connection`` and ``admission`` keep one table
-of connections with limits on half-open ones, Retry, stateless resets, and dials that try several addresses at
-once. Closed connections are freed explicitly, because garbage collection is too slow during a flood.
-``fast_receive``, ``fast_send`` and ``fast_acks`` handle runs of the frequent packets at a fifth of the cost
-and pass everything else to aioquic before any state has changed; tests feed both the same packets.
-``multipath`` and ``migration`` speak enough of iroh's extensions to reach a plain iroh node behind a NAT.
+``endpoint``, ``connection`` and ``admission`` manage the connections: they limit unfinished handshakes, send
+Retry packets and stateless resets, and dial several addresses at once. Closed connections are freed
+explicitly, because garbage collection is too slow during a flood.
+
+Other modules subclass aioquic. ``rpk`` authenticates both sides by raw public keys. ``bounded`` grants flow
+control credit only for data that the application has read. ``congestion`` tolerates random loss.
+``multipath`` and ``migration`` implement the QUIC extensions needed to reach an iroh node behind a NAT.
+
+``fast_receive``, ``fast_send`` and ``fast_acks`` process common packets in a fifth of aioquic's CPU time and
+leave all other packets to aioquic. Tests compare these fast paths with aioquic on the same packets.
 """
 
 from functools import cache
@@ -30,8 +31,8 @@ if aioquic.__version__ != TESTED_AIOQUIC:
         "dependency in pyproject.toml."
     )
 
-# aioquic checks X.509 certificates with these modules, but a raw public key has no certificate (rpk.py). A
-# call would raise an error; it could never accept an unchecked certificate.
+# Import aioquic with stubs for its X.509 dependencies, which raw public keys (rpk.py) do not need. This is
+# safe: if aioquic tried to verify a certificate, the stubs would raise instead of accepting it.
 with left_out(
     {
         "OpenSSL": {"crypto": None},
@@ -43,5 +44,6 @@ with left_out(
     import aioquic.quic.connection
     import aioquic.tls
 
-# Caching shares the sets of epochs allowed per frame type, which saves 7 KiB per connection.
+# aioquic's EPOCHS() builds the set of encryption levels in which a frame type is allowed. Memoising it lets
+# all connections share these sets, which saves 7 KiB per connection.
 aioquic.quic.connection.EPOCHS = cache(aioquic.quic.connection.EPOCHS)

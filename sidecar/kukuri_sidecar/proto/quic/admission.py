@@ -1,7 +1,7 @@
 """Admission of datagrams without a known connection: accept, Retry, refuse, reset or drop.
 
-Cheap checks come first. Measured: a Retry takes 18 us and no state, an Initial that opens a connection 1.7
-ms.
+The cheap checks run first: sending a Retry takes 18 us and keeps no state, whereas accepting an Initial and
+creating its connection takes 1.7 ms.
 """
 
 from __future__ import annotations
@@ -32,33 +32,39 @@ from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES, reset_token
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 
-MIN_INITIAL_BYTES = 1_200  # RFC 9000 section 14.1
-MIN_CLIENT_CID_BYTES = 8  # RFC 9000 section 7.2
-MIN_RESET_BYTES = 21  # RFC 9000 section 10.3
-MAX_RESET_BYTES = 42  # below 43, so that two endpoints cannot reset each other for ever (ibid.)
-# Datagrams of unknown connections that we process; known connections have no such limit.
+MIN_INITIAL_BYTES = 1_200  # Smallest datagram that may carry a client's Initial (RFC 9000 section 14.1).
+MIN_CLIENT_CID_BYTES = 8  # Shortest destination connection id in a first Initial (RFC 9000 section 7.2).
+MIN_RESET_BYTES = 21  # Size of the smallest valid stateless reset (RFC 9000 section 10.3).
+# Size of the largest stateless reset that we send. Each reset is also shorter than the packet that triggered
+# it, so two endpoints cannot exchange resets for ever (RFC 9000 section 10.3).
+MAX_RESET_BYTES = 42
+# Rate limit on datagrams that match no existing connection; the excess is dropped.
 UNKNOWN_DATAGRAMS_PER_S = 10_000
-VERSION_NEGOTIATIONS_PER_S = 10  # low, as the source address may be forged
-RESETS_PER_S = 10  # low, as the source address may be forged
-# Limits stateless reset checks, as each one scans the tokens of all connections to the sender.
+# Version Negotiation replies have a low rate limit, because they may go to a spoofed address.
+VERSION_NEGOTIATIONS_PER_S = 10
+RESETS_PER_S = 10  # Stateless resets have a low rate limit, because they may go to a spoofed address.
+# Rate limit on checking whether a datagram is a stateless reset, because each check scans all connections.
 RESET_CHECKS_PER_S = 100
 REFUSALS_PER_S = 40  # CONNECTION_REFUSED replies have the same rate limit as handshakes have by default.
-MAX_PREFIXES = 512  # IP prefixes with a rate limit; the least recently used is forgotten
+MAX_PREFIXES = 512  # Size of the LRU table that holds one handshake rate limiter per IP prefix.
 
 Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
 
 
 class Admitted(Struct, frozen=True):
-    """An Initial that may open a connection."""
+    """The connection ids of an Initial packet that passed admission and may open a connection."""
 
-    original_cid: bytes  # the client's first choice; differs from destination_cid after a Retry
+    original_cid: bytes  # Destination connection id of the client's first Initial, before any Retry.
     destination_cid: bytes
     is_retried: bool
 
 
 class HandshakeAdmission:
-    """Decides about datagrams of unknown connections. ``replies`` collects answers that need no state."""
+    """Decides whether a datagram that matches no connection may open a new connection.
+
+    Stateless responses, such as Retry packets, are queued in ``replies`` for the endpoint to send.
+    """
 
     def __init__(self, limits: QuicLimits, reset_key: bytes, rng: Rng, counters: QuicCounters) -> None:
         self.replies: list[Datagram] = []
@@ -88,11 +94,11 @@ class HandshakeAdmission:
         return {"quic.prefixes": (len(self._prefixes), MAX_PREFIXES)}
 
     def stranger(self, now: float) -> bool:
-        """Take one datagram of an unknown connection from the budget; return False when it is used up."""
+        """Apply the rate limit for datagrams that match no connection; return False if it is exceeded."""
         return self._strangers.take(now)
 
     def may_check_reset(self, now: float) -> bool:
-        """Take one comparison with reset tokens from its budget; return False when it is used up."""
+        """Apply the rate limit for stateless reset checks; return False if it is exceeded."""
         return self._reset_checks.take(now)
 
     def answer_stray(self, data: bytes, address: Address, now: float) -> None:
@@ -102,7 +108,8 @@ class HandshakeAdmission:
         if size < MIN_RESET_BYTES or not self._resets.take(now):
             return
         noise = self._rng.getrandbits(8 * (size - TOKEN_BYTES)).to_bytes(size - TOKEN_BYTES, "big")
-        noise = bytes([noise[0] & 0x3F | 0x40]) + noise[1:]  # looks like a short header
+        # Set the first two bits to 01, so that the reset looks like a short-header packet.
+        noise = bytes([noise[0] & 0x3F | 0x40]) + noise[1:]
         self.replies.append((noise + reset_token(self._reset_key, data[1 : 1 + CID_BYTES]), address))
         self._counters.resets_sent += 1
 
@@ -116,10 +123,11 @@ class HandshakeAdmission:
         may_begin: bool,
         has_room: bool,
     ) -> Admitted | None:
-        """Judge a long-header datagram of an unknown connection; stateless answers go to ``replies``.
+        """Return ``Admitted`` if this long-header datagram may open a connection, otherwise None.
 
-        ``half_open`` is the number of unfinished inbound handshakes; ``may_begin`` tells whether there is a
-        slot for another one, ``has_room`` whether there is one for another connection.
+        Any stateless response is appended to ``replies``. ``half_open`` is the number of unfinished inbound
+        handshakes. ``may_begin`` is true if the limits allow another handshake, and ``has_room`` is true if
+        they allow another established connection.
         """
         header = _parse(data)
         if header is None:
@@ -182,7 +190,7 @@ class HandshakeAdmission:
     def _decrypts(self, data: bytes, header: QuicHeader) -> bool:
         """Return whether the Initial decrypts with the keys that its header implies.
 
-        This takes 60 us; creating a useless connection takes 700 us.
+        This check takes 60 us and avoids spending 700 us on creating a connection for an invalid packet.
         """
         keys = CryptoPair()
         keys.setup_initial(cid=header.destination_cid, is_client=False, version=QuicProtocolVersion.VERSION_1)
@@ -210,7 +218,7 @@ class HandshakeAdmission:
         )
 
     def _refusal(self, header: QuicHeader) -> bytes:
-        """Return an Initial with CONNECTION_CLOSE(CONNECTION_REFUSED); needs no connection."""
+        """Build an Initial packet with CONNECTION_CLOSE(CONNECTION_REFUSED), without keeping any state."""
         keys = CryptoPair()
         keys.setup_initial(cid=header.destination_cid, is_client=False, version=QuicProtocolVersion.VERSION_1)
         builder = QuicPacketBuilder(
@@ -223,8 +231,8 @@ class HandshakeAdmission:
         builder.start_packet(QuicPacketType.INITIAL, keys)
         frame = builder.start_frame(QuicFrameType.TRANSPORT_CLOSE, capacity=4)
         frame.push_uint_var(QuicErrorCode.CONNECTION_REFUSED)
-        frame.push_uint_var(QuicFrameType.PADDING)  # no particular frame caused it
-        frame.push_uint_var(0)  # empty reason
+        frame.push_uint_var(QuicFrameType.PADDING)  # Frame type 0 means that no frame caused the error.
+        frame.push_uint_var(0)  # The reason phrase has length 0.
         datagrams, _ = builder.flush()
         return datagrams[0]
 
@@ -249,7 +257,7 @@ def _parse(data: bytes) -> QuicHeader | None:
 
 
 def _number_offset(data: bytes) -> int:
-    """Return where the packet number of a parsed Initial starts."""
+    """Return the byte offset of the packet number in an Initial packet with a valid header."""
     buffer = Buffer(data=data)
     buffer.seek(5)
     buffer.pull_bytes(buffer.pull_uint8())
@@ -260,13 +268,13 @@ def _number_offset(data: bytes) -> int:
 
 
 def is_loopback(host: str) -> bool:
-    """Return whether the address is loopback, which all programs of this machine share."""
+    """Return whether ``host`` is an IPv4 or IPv6 loopback address."""
     return host.startswith("127.") or host == "::1"
 
 
 def prefix_of(host: str) -> str:
-    """Return the IPv4 /24 or IPv6 /48 of an address.
+    """Return the IPv4 /24 or IPv6 /48 prefix of an address, as the key for per-network limits.
 
-    A shortened IPv6 address may yield a wider prefix, which only makes more peers share a limit.
+    The address is cut as text, so the prefix is inexact if "::" abbreviates one of the first three groups.
     """
     return ":".join(host.split(":")[:3]) if ":" in host else host.rpartition(".")[0]

@@ -43,16 +43,19 @@ if TYPE_CHECKING:
     from aioquic.quic.events import ConnectionTerminated
     from aioquic.quic.packet_builder import QuicPacketBuilder
 
-MAX_RANGES = 256  # 256 KiB are 218 full packets; if every second one is lost, that makes 109 ranges
-MAX_CRYPTO_BYTES = 64 << 10  # a hello has 300 bytes, a post-quantum one 2 KiB, iroh's two tickets 500
+# Limit on the out-of-order byte ranges buffered per stream. It is ample for honest peers: losing every second
+# packet of a 256 KiB window leaves 109 ranges.
+MAX_RANGES = 256
+# Limit on CRYPTO data per encryption level. Even a post-quantum ClientHello needs only 2 KiB.
+MAX_CRYPTO_BYTES = 64 << 10
 MAX_CRYPTO_RANGES = 64
-TOKEN_BYTES = 16  # RFC 9000 section 10.3
+TOKEN_BYTES = 16  # Length of a stateless reset token (RFC 9000 section 10.3).
 STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
 MAX_SIZES = 64  # ``acked`` remembers the acknowledged byte count of this many ended streams.
 
 
-# These replace a connection's own objects after the handshake. All connections share them and never write to
-# them: a packet that needs discarded keys is dropped before anything else is done with it.
+# Empty placeholders that replace the Initial and Handshake state of a connection after its handshake. All
+# connections can share them, because aioquic drops a packet without keys before it modifies any state.
 _NO_KEYS = CryptoPair()
 _NO_PACKETS = QuicPacketSpace()
 _NO_PACKETS.discarded = True
@@ -67,13 +70,17 @@ class _Reading:
     def __init__(self) -> None:
         self.consumed = 0
         self.unread = 0  # Bytes delivered to the application that it has not consumed yet.
-        self.is_dropped = False  # we sent STOP_SENDING: data that still arrives counts as consumed
+        self.is_dropped = False  # True once we have sent STOP_SENDING; later data is discarded.
 
 
 class BoundedConnection(QuicConnection):
-    """A connection with bounded buffers. The caller reports stream events to ``delivered`` and ``ended``."""
+    """A QUIC connection with bounded buffers.
 
-    tls: RawKeyContext  # set by ``_initialize``
+    For flow control, the caller must call ``delivered`` for each stream data event and ``ended`` for each
+    stream reset event.
+    """
+
+    tls: RawKeyContext  # The TLS context does not exist until aioquic calls ``_initialize``.
     _space: QuicPacketSpace  # The packet number space of 1-RTT packets; ``_initialize`` sets it.
 
     def __init__(
@@ -82,23 +89,25 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # How long the peer delayed its last acknowledgement, for the oldest packet in it.
+        # The peer's latest ACK delay, counted from our oldest unacknowledged packet.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
         self._reset_key = reset_key
         self._consumed = 0
         self._readings: dict[int, _Reading] = {}
-        self._ended: dict[int, int] = {}  # finished streams -> bytes that the owner has not consumed
+        # Maps the id of each fully received stream to the bytes that the application has yet to consume.
+        self._ended: dict[int, int] = {}
         self._sizes: dict[int, int] = {}
-        self._freed: set[int] = set()  # streams whose sending side was reset, by us or by STOP_SENDING
+        self._freed: set[int] = set()  # Ids of the streams whose send buffer was freed after a reset.
         self._ack_delay = limits.ack_delay_s
-        self._local_max_data_window = 0  # aioquic grants no credit of its own; ``_credit`` does
+        # A window of 0 stops aioquic from raising MAX_DATA by itself; only ``_credit`` raises it.
+        self._local_max_data_window = 0
         for limit, value in (
             (self._local_max_streams_uni, limits.streams_uni),
             (self._local_max_streams_bidi, limits.streams_bidi),
         ):
-            # These become transport parameters: set them before the handshake.
+            # Set the stream limits now, because the handshake sends them as transport parameters.
             limit.value = limit.sent = value
         if not self._is_client:
             first = self._host_cids[0]
@@ -108,31 +117,31 @@ class BoundedConnection(QuicConnection):
 
     @property
     def proven_peer(self) -> EndpointId | None:
-        """The peer's id, once its key has signed this handshake."""
+        """The peer's authenticated endpoint id; None until its handshake signature is verified."""
         return self.tls.proven_peer if self.has_tls else None
 
     @property
     def found_peer(self) -> EndpointId | None:
-        """The id that the peer presented, proven or not."""
+        """The endpoint id that the peer claimed in the handshake, which may not be verified yet."""
         return self.tls.found_peer if self.has_tls else None
 
     @property
     def has_tls(self) -> bool:
-        """Return whether the handshake has begun; that of a server begins with the first datagram."""
+        """Return whether the TLS context exists; a server creates it when the first datagram arrives."""
         return hasattr(self, "tls")
 
     @property
     def is_confirmed(self) -> bool:
-        """Client: HANDSHAKE_DONE arrived, so the server accepted our key.
+        """Return whether the handshake is confirmed, which means that both sides are authenticated.
 
-        Server: the client proved its key.
+        A client confirms on receiving HANDSHAKE_DONE, and a server on verifying the client's Finished.
         """
         return bool(self._handshake_confirmed)
 
     def end_handshake(self) -> None:
-        """Free what only the handshake needed, more than half the memory of an idle connection.
+        """Free the handshake state, which is more than half the memory of an idle connection.
 
-        Call it when the handshake is confirmed: its keys are discarded, and TLS sends no more.
+        Call this only after the handshake is confirmed, when that state is no longer needed.
         """
         self._crypto_buffers.clear()
         self._cryptos_initial = dict.fromkeys(self._cryptos_initial, _NO_KEYS)
@@ -157,7 +166,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def alpn(self) -> str:
-        """The negotiated protocol; empty before the peer's hello."""
+        """The negotiated ALPN protocol, or an empty string until it is negotiated."""
         return (self.tls.alpn_negotiated or "") if self.has_tls else ""
 
     def release(self) -> None:
@@ -170,7 +179,7 @@ class BoundedConnection(QuicConnection):
             for keys in (pair.recv, pair.send):
                 keys._setup_cb = keys._teardown_cb = NoCallback
         for space in self._spaces.values():
-            space.sent_packets.clear()  # their callbacks refer to this connection
+            space.sent_packets.clear()  # The packets' delivery callbacks hold references to this connection.
         library._QuicConnection__frame_handlers = {}
         library._loss._send_probe = None
         library.tls.alpn_cb = library.tls.received_extensions_cb = library.tls.update_traffic_key_cb = None
@@ -180,16 +189,19 @@ class BoundedConnection(QuicConnection):
         ids = [self._peer_cid, *self._peer_cid_available]
         return [cid.stateless_reset_token for cid in ids if cid.stateless_reset_token]
 
-    # --- the end of the connection -------------------------------------------------------------------------
+    # --- closing --------------------------------------------------------------------------------------------
 
     @property
     def close_event(self) -> ConnectionTerminated | None:
-        """The close reason, available at once; aioquic emits its event only after draining, 0.6 s later."""
+        """The close reason, or None while the connection is open.
+
+        It is set as soon as closing begins, whereas aioquic emits the event only after draining (0.6 s).
+        """
         return self._close_event
 
     @property
     def is_close_pending(self) -> bool:
-        """Return whether the close frame still waits for ``datagrams_to_send``."""
+        """Return whether a CONNECTION_CLOSE frame is queued but not yet sent."""
         return bool(self._close_pending)
 
     @property
@@ -204,11 +216,14 @@ class BoundedConnection(QuicConnection):
 
     @property
     def may_say_more(self) -> bool:
-        """Return whether the bytes sent respect the anti-amplification limit; aioquic's close ignores it."""
+        """Return whether the bytes sent so far are within the anti-amplification limit.
+
+        The caller has to check this when closing, because aioquic sends CONNECTION_CLOSE regardless.
+        """
         path = self._network_paths[0]
         return path.is_validated or path.bytes_sent <= 3 * path.bytes_received
 
-    # --- state for the owner -------------------------------------------------------------------------------
+    # --- connection state and statistics --------------------------------------------------------------------
 
     @property
     def rtt_s(self) -> float | None:
@@ -217,25 +232,22 @@ class BoundedConnection(QuicConnection):
 
     @property
     def packets_sent(self) -> int:
-        """Packet numbers used so far."""
+        """The number of packets sent so far, which is also the next packet number."""
         return self._packet_number
 
     @property
     def last_received(self) -> float:
-        """When the newest 1-RTT packet of the peer arrived; -inf before the first."""
+        """Arrival time of the 1-RTT packet with the largest packet number; -inf if none has arrived."""
         at = self._space.largest_received_time
         return -inf if at is None else at
 
     def takes_note(self, size_bytes: int) -> bool:
-        """Return whether the peer accepts a DATAGRAM frame with so much data (RFC 9221 section 3)."""
+        """Return whether the peer accepts a DATAGRAM frame with ``size_bytes`` of payload (RFC 9221)."""
         capacity = self.get_datagram_frame_capacity()
         return capacity is not None and size_bytes <= capacity
 
     def path_changed(self) -> None:
-        """Handle a change of the path to the peer.
-
-        Nothing to do here: the round-trip time adapts by itself.
-        """
+        """Hook that is called after a path migration; a subclass overrides it to reset the path MTU."""
 
     @property
     def newest_packet(self) -> int:
@@ -244,7 +256,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def pure_acks(self) -> int:
-        """Number of sent ACK-only packets that aioquic tracks until a later packet is acknowledged."""
+        """The number of ACK-only packets that we sent and that aioquic still keeps as unacknowledged."""
         return len(self._space.sent_packets) - self._space.ack_eliciting_in_flight
 
     @property
@@ -265,7 +277,10 @@ class BoundedConnection(QuicConnection):
             self.receive_datagram(data, addr, now)
 
     def delivered(self, stream_id: int, size: int, *, is_end: bool) -> bool:
-        """Account for data taken out of the event queue; return False to drop it if we stopped the stream."""
+        """Record ``size`` received stream bytes for flow control.
+
+        Returns False if the caller must discard the data, because we sent STOP_SENDING for the stream.
+        """
         reading = self._readings.get(stream_id)
         if reading is None:
             if is_end:
@@ -283,9 +298,10 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def ended(self, stream_id: int) -> bool:
-        """Account for a stream that the peer reset; return False if we had stopped it: no event is needed.
+        """Release all flow control credit of a stream that the peer reset, even for bytes never received.
 
-        All its credit is returned, also for bytes that never arrived; the owner must not consume it any more.
+        Do not call ``consume`` for the stream afterwards. Returns False if we had sent STOP_SENDING, in which
+        case the application need not be told of the reset.
         """
         reading = self._readings.pop(stream_id, None) or _Reading()
         stream = self._streams.get(stream_id)
@@ -297,13 +313,19 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def acknowledge_late(self) -> None:
-        """Delay ACKs of single packets so that they can travel with data, and expect the same of the peer."""
+        """Raise our ACK delay to ``late_ack_s``, so that more ACKs can be piggybacked on data.
+
+        Loss detection then assumes that the peer uses the same delay.
+        """
         self._ack_delay = self._loss.max_ack_delay = self._limits.late_ack_s
 
     def consume(self, stream_id: int, count: int) -> None:
-        """Give back the credit of ``count`` bytes of the stream; more than is unread is ignored."""
+        """Grant flow control credit for ``count`` bytes that the application has read from the stream.
+
+        ``count`` is capped at the number of bytes that were delivered and not yet consumed.
+        """
         reading = self._readings.get(stream_id)
-        if reading is None:  # ended: only the connection's credit is left to return
+        if reading is None:  # The stream has ended, so only connection-level credit is granted.
             left = self._ended.pop(stream_id, 0) - count
             if left > 0:
                 self._ended[stream_id] = left
@@ -349,7 +371,7 @@ class BoundedConnection(QuicConnection):
     # --- sending -------------------------------------------------------------------------------------------
 
     def open_uni(self) -> int:
-        """Open a unidirectional stream and return its id; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         stream_id = self.get_next_available_stream_id(is_unidirectional=True)
         if stream_id // 4 >= self._remote_max_streams_uni:
             raise LimitReached(
@@ -361,8 +383,8 @@ class BoundedConnection(QuicConnection):
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> bool:
         """Queue data; return False when the sending side has ended (reset, stopped or fully acknowledged).
 
-        Raises LimitReached above the backlog limit, LocalProtocolError after an end or on a stream that is
-        not ours.
+        Raises LimitReached if the unacknowledged data would exceed ``max_stream_backlog_bytes``. Raises
+        LocalProtocolError if a FIN is already queued or the stream is not open for sending.
         """
         if self._stream_can_send(stream_id) and self._stream_is_discarded(stream_id):
             return False
@@ -383,7 +405,7 @@ class BoundedConnection(QuicConnection):
         return True
 
     def backlog(self, stream_id: int | None) -> int:
-        """Return the bytes accepted and not yet acknowledged, of one stream or of all."""
+        """Return the queued and unacknowledged bytes of a stream, or of all streams if the id is None."""
         if stream_id is None:
             return sum([_backlog(stream) for stream in self._streams.values()])
         stream = self._streams.get(stream_id)
@@ -392,13 +414,13 @@ class BoundedConnection(QuicConnection):
     def acked(self, stream_id: int) -> int:
         """Return how many bytes from the stream's start are acknowledged without a gap.
 
-        Of the ended streams the last 64 are still known; for others the result is 0.
+        The count is remembered for the last ``MAX_SIZES`` ended streams. An older stream yields 0.
         """
         stream = self._streams.get(stream_id)
         return self._sizes.get(stream_id, 0) if stream is None else stream.sender._buffer_start
 
     def abandon(self, stream_id: int, code: int) -> None:
-        """Reset our sending side (RESET_STREAM) and free its buffer; harmless when it has ended."""
+        """Send RESET_STREAM and free the send buffer. Does nothing if sending has already ended."""
         stream = self._streams.get(stream_id)
         if stream is None or not self._stream_can_send(stream_id):
             return
@@ -407,7 +429,7 @@ class BoundedConnection(QuicConnection):
             self._free_sender(stream_id)
 
     def stopped(self, stream_id: int) -> bool:
-        """Account for STOP_SENDING, after which aioquic has reset the sender; return True the first time."""
+        """Free a stream's send buffer after STOP_SENDING; return False if it was already freed."""
         return self._free_sender(stream_id)
 
     def _free_sender(self, stream_id: int) -> bool:
@@ -418,7 +440,7 @@ class BoundedConnection(QuicConnection):
         if len(self._freed) > 2 * len(self._streams):  # forget streams that aioquic has discarded
             self._freed &= self._streams.keys()
         self._remember_size(stream_id, stream.sender._buffer_start)
-        stream.sender._buffer.clear()  # a reset sender needs only its offsets
+        stream.sender._buffer.clear()  # Data of a reset stream is never retransmitted.
         return True
 
     def _remember_size(self, stream_id: int, size: int) -> None:
@@ -431,13 +453,14 @@ class BoundedConnection(QuicConnection):
     def _initialize(self, peer_cid: bytes) -> None:
         super()._initialize(peer_cid)
         self.tls = RawKeyContext(self.configuration, self.tls, self._expected_peer)
-        self._handshake_deadline = None  # aioquic's fixed 10 s would cut ``handshake_deadline_s`` short
+        # Disable aioquic's fixed 10 s handshake timeout, because we enforce a configurable timeout.
+        self._handshake_deadline = None
         self._space = self._spaces[Epoch.ONE_RTT]
         # Typed Any because our replacement has the interface of aioquic's class but is no subclass.
         window: Any = PacketWindow()
         self._space.received_packets = window
 
-    # aioquic has no event for acknowledgements.
+    # Record that an ACK arrived and how long the peer delayed it, because aioquic reports neither.
     def _handle_ack_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         self.acks_arrived = True
         start = buf.tell()
@@ -445,8 +468,8 @@ class BoundedConnection(QuicConnection):
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
         # Typed Any because ``sent_time`` is declared optional, although it is always set here.
         sent: Any = self._spaces[context.epoch].sent_packets
-        # The peer's delay counts from the largest packet. The oldest one was sent earlier, and so waited
-        # longer.
+        # The ACK Delay field refers to the largest acknowledged packet. To get the delay of our oldest
+        # outstanding packet, add the time between the sending of the two packets.
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)
@@ -470,7 +493,8 @@ class BoundedConnection(QuicConnection):
         if len(self._crypto_streams[context.epoch].receiver._ranges) > MAX_CRYPTO_RANGES:
             raise _broken(frame_type, "too many gaps in the handshake", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
 
-    # aioquic reports no STOP_SENDING after our FIN, but the owner may still wait for that data to arrive.
+    # aioquic emits no event for a STOP_SENDING that arrives after our FIN. Emit the event here, because the
+    # application may still be waiting for its data to be acknowledged.
     def _handle_stop_sending_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         stream_id, code = buf.pull_uint_var(), buf.pull_uint_var()
@@ -484,7 +508,7 @@ class BoundedConnection(QuicConnection):
         stream_id = buf.pull_uint_var()
         buf.seek(start)
         super()._handle_stream_frame(context, frame_type, buf)
-        # The peer may wait for this acknowledgement before it closes.
+        # Acknowledge a FIN at once, because the peer may be waiting for the ACK before it closes.
         if frame_type & STREAM_END and context.epoch is Epoch.ONE_RTT:
             self._space.ack_at = context.time
         stream = self._streams.get(stream_id)
@@ -502,7 +526,8 @@ class BoundedConnection(QuicConnection):
         self, builder: QuicPacketBuilder, space: QuicPacketSpace, stream: QuicStream
     ) -> None:
         if stream.max_stream_data_local_sent != stream.max_stream_data_local:
-            stream.max_stream_data_local_window = 0  # aioquic grants no credit of its own; ``consume`` does
+            # A window of 0 stops aioquic from raising MAX_STREAM_DATA by itself; only ``consume`` raises it.
+            stream.max_stream_data_local_window = 0
             super()._write_stream_limits(builder, space, stream)
 
     def _reset_token(self, cid: bytes) -> bytes:

@@ -2,13 +2,15 @@
 
     window = gain / (1 - chance loss) * (largest delivery rate of the last 10 rounds) * (smallest RTT)
 
-A round lasts one smallest RTT. *Chance loss* is the path's random loss, estimated as the lowest loss of the
-last rounds: random loss occurs in every round, while a queue that we overfill empties in the drain round of
-each cycle. Bytes that one wake-up acknowledges beyond our ACK delay are added: on a path shorter than the
-resolution of timers, whole windows are acknowledged at once. With 1 % loss at 50 ms and 1,000 messages/s the
-99th percentile of delivery times falls from 8.7 s (Reno) to 0.1 s. Only our sending is affected. Against
-Cubic it takes half of a bottleneck with a 100 ms queue and most of one with 20 ms
-(tests/proto/quic/test_congestion.py). Not tested: policers, very large bandwidth-delay products.
+A round lasts one smallest RTT. *Chance loss* is the path's random loss rate. It is estimated as the lowest
+loss rate of the recent rounds, because random loss occurs in every round and congestion loss does not. The
+window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
+acknowledged at once.
+
+At 1 % loss, 50 ms and 1,000 messages/s, the 99th percentile of delivery times is 0.1 s, against 8.7 s with
+Reno. Competing with Cubic, this controller takes half of the bandwidth if the bottleneck has a 100 ms queue,
+and most of the bandwidth with a 20 ms queue (tests/proto/quic/test_congestion.py). It has not been tested
+with traffic policers or very large bandwidth-delay products.
 """
 
 from __future__ import annotations
@@ -24,11 +26,15 @@ if TYPE_CHECKING:
 
 NAME = "bwmodel"
 
-STARTUP_GAIN = 2.9  # as BBR's 2/ln 2: doubles the rate per round
-STARTUP_GROWTH = 1.25  # a round with less growth is a plateau; three end the start-up (BBR draft 4.3.1)
+STARTUP_GAIN = 2.9  # This gain doubles the sending rate every round during start-up, like BBR's 2/ln 2.
+# Start-up ends after STARTUP_PLATEAU_ROUNDS rounds in which the bandwidth has not grown by this factor (BBR
+# draft section 4.3.1).
+STARTUP_GROWTH = 1.25
 STARTUP_PLATEAU_ROUNDS = 3
 # This loss rate ends the start-up phase; we assume that random loss is never so high.
 STARTUP_EXIT_LOSS = 0.40
+# Window gain in successive rounds, as in BBR: one round probes for bandwidth, one drains the queue and six
+# cruise. A cruising gain of 1.1 performed better than 1.25 or 1.5.
 GAIN_CYCLE = (
     1.5,
     0.8,
@@ -38,26 +44,29 @@ GAIN_CYCLE = (
     1.1,
     1.1,
     1.1,
-)  # probe, drain, cruise; 1.1 did better than 1.25 and 1.5 for cruising
-CHANCE_LOSS_TOLERANCE = 0.02  # a round that loses this much more than the chance loss has congested the path
+)
+# A loss rate that exceeds the path's random loss rate by more than this margin indicates congestion.
+CHANCE_LOSS_TOLERANCE = 0.02
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
-ROUNDS = 10  # how many rounds the maxima and minima cover
-# A round has overflowed a shallow queue if its loss exceeds the random loss by these margins and is
-# statistically significant. Without the significance test, small flows on a path with 5 % loss were delayed
-# by seconds. The window is then cut as in BBRv2, and recovers in about thirty rounds.
+ROUNDS = 10  # Bandwidth, random loss and ACK bursts are estimated over this many recent rounds.
+# We assume that the bottleneck queue overflowed if a round's loss exceeds OVERRUN_FACTOR * random loss +
+# OVERRUN_LOSS by OVERRUN_SIGMAS standard deviations. Without the statistical margin, false alarms delayed
+# small flows by seconds on a path with 5 % random loss.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
+# After a queue overflow the window is capped at OVERRUN_CUT times its size, as in BBRv2. The cap then grows
+# by the factor CEILING_GROWTH per round, so the window recovers in about thirty rounds.
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
-FLOOR_PACKETS = 16  # a burst of losses must never silence a low-rate sender
+FLOOR_PACKETS = 16  # Minimum congestion window, so that a burst of losses cannot stall a slow sender.
 HEADROOM_PACKETS = 4
 PERSISTENT_CONGESTION_PACKETS = 4
 MIN_RTT_LIFETIME_S = 10.0
 DEFAULT_RTT_S = 0.1
-RTT_FLOOR_S = 0.001  # aioquic's own granularity
-ACK_DELAY_S = (
-    0.005  # our own ACK delay (limits.py), longer than iroh's: packets stay in flight this much longer
-)
-APP_LIMITED_FILL = 1.25  # less than 80 % of the window in flight: the application limits the rate
+RTT_FLOOR_S = 0.001  # Lower bound on the RTT estimate, equal to aioquic's timer granularity.
+# The ACK delay that we assume for the peer. It equals our default ``ack_delay_s``; iroh's delay is shorter.
+ACK_DELAY_S = 0.005
+# The sender counts as application-limited if the window exceeds the bytes in flight by this factor.
+APP_LIMITED_FILL = 1.25
 
 
 class BandwidthModel(QuicCongestionControl):
@@ -72,13 +81,14 @@ class BandwidthModel(QuicCongestionControl):
         self._acked = 0
         self._lost = 0
         self._app_limited = False
-        self._bandwidths: list[float] = []  # bytes/s of the last rounds
-        self._bursts: list[int] = []  # most bytes that one wake-up acknowledged, in each of the last rounds
+        self._bandwidths: list[float] = []  # Delivery rate of each recent round, in bytes per second.
+        # For each recent round, the largest number of bytes that were acknowledged at the same instant.
+        self._bursts: list[int] = []
         self._burst = self._most_at_once = 0
         self._acked_at = -inf
-        self._losses: list[float] = []  # loss rates of the last rounds with enough packets
+        self._losses: list[float] = []  # Loss rate of each recent round that had enough packets to measure.
         self._cycle = 0
-        self._ceiling = inf  # limit of the window after an overrun; grows again with every round
+        self._ceiling = inf  # Cap on the window, which is lowered when the bottleneck queue overflows.
         self._is_startup = True
         self._plateau_rounds = 0
         self._plateau_bandwidth = 0.0
@@ -93,7 +103,7 @@ class BandwidthModel(QuicCongestionControl):
             self.bytes_in_flight -= packet.sent_bytes
 
     def on_packets_lost(self, *, now: float, packets: Iterable[QuicSentPacket]) -> None:
-        """Count the losses of this round."""
+        """Remove lost packets from the bytes in flight and add them to this round's lost bytes."""
         for packet in packets:
             self.bytes_in_flight -= packet.sent_bytes
             self._lost += packet.sent_bytes
@@ -103,19 +113,19 @@ class BandwidthModel(QuicCongestionControl):
         self.congestion_window = PERSISTENT_CONGESTION_PACKETS * self._packet
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
-        """Update the smallest RTT, which is valid for ten seconds."""
+        """Update the minimum RTT. A minimum older than ``MIN_RTT_LIFETIME_S`` is replaced by ``rtt``."""
         if self._min_rtt is None or rtt < self._min_rtt or now >= self._min_rtt_at + MIN_RTT_LIFETIME_S:
             self._min_rtt = max(rtt, RTT_FLOOR_S)
             self._min_rtt_at = now
 
     def on_packet_acked(self, *, now: float, packet: QuicSentPacket) -> None:
-        """Count the delivery; at the end of a round update the window."""
+        """Record one acknowledged packet, and recompute the window if a round trip has passed."""
         self.on_bytes_acked(packet.sent_bytes, now)
 
     def on_bytes_acked(self, size: int, now: float) -> None:
-        """Count the delivery of several packets that one acknowledgement covers."""
-        # Check for an application-limited sender only on the first ACK of a batch, because that ACK already
-        # reduces the bytes in flight.
+        """Record ``size`` acknowledged bytes, and recompute the window if a round trip has passed."""
+        # When several ACKs arrive together, test for an application-limited sender only at the first. By the
+        # second, the bytes in flight have dropped and even a full window would look underused.
         if now != self._acked_at:
             self._acked_at, self._burst = now, 0
             if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:
@@ -125,14 +135,14 @@ class BandwidthModel(QuicCongestionControl):
         self._burst += size
         if self._burst > self._most_at_once:
             self._most_at_once = self._burst
-        if self._round_start == -inf:  # the first acknowledgement yields no rate
+        if self._round_start == -inf:  # The very first ACK only starts the rate measurement.
             self._round_start, self._acked = now, 0
         elif now >= self._round_start + self.rtt_s:
             self._end_round(now)
 
     @property
     def rtt_s(self) -> float:
-        """The round trip that the window is computed for: without queues, but with the peer's ACK delay."""
+        """The RTT used to size the window: the minimum RTT plus the peer's assumed ACK delay."""
         return (self._min_rtt or DEFAULT_RTT_S) + ACK_DELAY_S
 
     def _end_round(self, now: float) -> None:
@@ -143,8 +153,8 @@ class BandwidthModel(QuicCongestionControl):
             self._losses = [*self._losses, loss][-ROUNDS:]
         best = max(self._bandwidths)
         chance_loss = min(self._losses, default=0.0)
-        # A round limited by the application does not show the path's rate. But if it lost more than the
-        # chance loss, the path is full.
+        # An application-limited round underestimates the bandwidth, so it must not shrink the window or end
+        # start-up. The exception is a round with more than random loss, which indicates congestion.
         is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:

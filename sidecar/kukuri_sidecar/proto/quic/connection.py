@@ -3,8 +3,8 @@
     HANDSHAKING --> LIVE --> CLOSED
          '--------------------^        (inbound: refused or timed out; dial: every candidate failed)
 
-An inbound connection is LIVE when the client has proved its key. A dial is LIVE when HANDSHAKE_DONE arrives:
-in TLS 1.3 the client finishes before the server has checked the client's key.
+An inbound connection is LIVE once the client is authenticated. An outbound connection is LIVE only when
+HANDSHAKE_DONE arrives, because a TLS 1.3 client finishes before the server has accepted the client's key.
 """
 
 from __future__ import annotations
@@ -50,18 +50,24 @@ from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, VIRTUAL, Address, Datagr
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-TIMER_NUDGE_S = 1e-6  # at its exact deadline aioquic's loss timer has no effect and would fire for ever
-MIN_TIMER_S = 1e-3  # prevents busy loops; the pacer's microseconds become bursts of up to 16 packets
+# Added to the time passed to aioquic's ``handle_timer``. Called exactly at the loss deadline, aioquic may
+# declare nothing lost and set the same deadline again, which would loop for ever.
+TIMER_NUDGE_S = 1e-6
+MIN_TIMER_S = 1e-3  # aioquic's timers are delayed to at least this far in the future, to prevent busy loops.
 KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this fraction, up or down.
-# Send a PING after this many ACK-only packets: aioquic tracks each until a later packet is acknowledged.
+# Send a PING once this many of our ACK-only packets are unacknowledged. The PING elicits an ACK, which lets
+# aioquic free its records of those packets.
 PING_AT_PURE_ACKS = 64
-# Close the connection above this many unacknowledged ACK-only packets (about 10 s, or 1.2 MB).
+# Close the connection if more of our ACK-only packets than this are unacknowledged. aioquic's records of that
+# many packets take 1.2 MB and can build up in about 10 s.
 MAX_PURE_ACKS = 2_048
-# How long ``ping`` waits for an answer: a connection that a network change broke is replaced within 3 s.
+# After ``ping``, the connection is closed if the peer stays silent for this long. The timeout is short so
+# that we can reconnect within 3 s of a network change.
 PROOF_S = 1.5
 PROOF_RTTS = 5.0  # On a slow path ``ping`` waits this many round trips, which allows for a retransmission.
-PLACES_PER_DIAL = 5  # One connection slot in five is reserved for our dials, as in node.peers.eviction.
-MAX_REASON_BYTES = 200  # aioquic raises an error when the close frame does not fit into its packet
+PLACES_PER_DIAL = 5  # Up to one in this many connection slots is reserved for outbound dials in progress.
+# Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
+MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
 
 
@@ -89,16 +95,18 @@ class Table:
     counters: QuicCounters
     events: list[QuicEvent]
     by_cid: dict[bytes, ConnectionCore | ClosedConnection]
-    dirty: dict[ConnectionCore, None]  # connections with something to send, or with a new deadline
-    half_open: dict[ConnectionCore, Address] = field(default_factory=dict)  # inbound handshakes
+    # Ordered set of the connections that may have data to send or a changed deadline.
+    dirty: dict[ConnectionCore, None]
+    # Maps each inbound connection that is still handshaking to the client's address.
+    half_open: dict[ConnectionCore, Address] = field(default_factory=dict)
     dials: dict[ConnectionCore, None] = field(default_factory=dict)
     live: int = 0
 
     def has_room(self, *, inbound: bool) -> bool:
         """Return whether one more connection is allowed.
 
-        Slots are reserved for our dials in progress, at most one in five. Otherwise peers that keep
-        connecting would take a slot that was freed for a dial before the dial is done.
+        Inbound connections cannot use the slots reserved for dials in progress (up to a fifth of all slots).
+        Otherwise an inbound connection could take the last slot while our dial is still handshaking.
         """
         most = self.limits.max_connections
         kept = min(len(self.dials), most // PLACES_PER_DIAL) if inbound else 0
@@ -107,7 +115,7 @@ class Table:
 
 @dataclass(slots=True)
 class ClosedConnection:
-    """Remains of a closed connection for a while: repeats the close and absorbs late packets."""
+    """State kept briefly after a close, to answer the peer's late packets with our CONNECTION_CLOSE."""
 
     cids: list[bytes]
     datagrams: list[Datagram]
@@ -116,7 +124,7 @@ class ClosedConnection:
 
 
 class ConnectionCore:
-    """One connection, sans-IO. The endpoint calls the first group of methods, the owner the second."""
+    """One QUIC connection without I/O: wraps aioquic and adds dialling, keep-alives and timeouts."""
 
     __slots__ = (
         "_answered_at",
@@ -177,9 +185,11 @@ class ConnectionCore:
         self._responder: Address | None = None
         self._shown_address: Address | None = None
         self._answered_at = inf
-        self._calls: list[Address] = []  # addresses to ping once, for a peer that dialled us
+        # Addresses to ping in the next ``transmit``, to open our NAT. Only inbound connections use this.
+        self._calls: list[Address] = []
         self._failure: SidecarError | None = None
-        self._held: list[QuicEvent] = []  # events from before LIVE; the stream windows limit them
+        # Events held back until the handshake is confirmed. Flow control limits their total size.
+        self._held: list[QuicEvent] = []
         self._local_close: ConnectionLost | None = None
         self._is_broken = False
         self._is_given_up = False
@@ -190,7 +200,7 @@ class ConnectionCore:
         self._rests_until = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
         self._rekey_at = table.limits.key_update_packets
 
-    # --- for the endpoint ----------------------------------------------------------------------------------
+    # --- methods called by EndpointCore ---------------------------------------------------------------------
 
     def receive(self, run: Sequence[bytes], address: Address, now: float) -> None:
         """Handle successive datagrams from one address; never raises."""
@@ -206,19 +216,20 @@ class ConnectionCore:
         newest = quic.newest_packet if may_move else -1
         try:
             quic.receive_run(run, sender, now)
-        except Exception:  # a datagram that breaks aioquic may cost one connection, but not the node
+        except Exception:  # An exception in aioquic must end only this connection, not the node.
             self._responder = self._responder or address
             self._break()
             return
         if migration is not None:
             migration.received(address, now)
         elif may_move and paths is not None and quic.newest_packet > newest and paths.move(address):
-            quic.path_changed()  # an authentic datagram came from the new address
+            # We switched paths because an authenticated packet came from the new address.
+            quic.path_changed()
         if self.phase is Phase.HANDSHAKING and paths is not None:
             if self._responder is None and quic.is_answered:
                 self._responder, self._answered_at = address, now
             if paths.selected is None and quic.is_handshake_complete:
-                paths.selected = address  # this datagram completed the authenticated handshake
+                paths.selected = address  # Keep the address whose datagram completed the handshake.
             if self._responder is None and quic.close_event is not None:
                 self._responder = address
 
@@ -263,7 +274,7 @@ class ConnectionCore:
                 self._table.events.append(Progressed(self))
 
     def on_timer(self, now: float, ping_until: float) -> None:
-        """Run everything that is due by ``now``; send a ping if one is due by ``ping_until``."""
+        """Handle the timers that expired by ``now``; also send a keep-alive that is due by ``ping_until``."""
         quic = self._quic
         if self.phase is Phase.HANDSHAKING:
             if now >= self._deadline:
@@ -272,8 +283,7 @@ class ConnectionCore:
             elif now >= self._stalls_at:
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "no progress")
         elif now >= self._dead_at:
-            # Earlier than the negotiated idle timeout: our keep-alives went unanswered, so the path or the
-            # peer is gone.
+            # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
             self._close(ConnectionLost(0, "silent", by_peer=False, kind=LossKind.IDLE))
         elif quic.pure_acks > MAX_PURE_ACKS:
             self._close_transport(QuicErrorCode.PROTOCOL_VIOLATION, "nothing is acknowledged")
@@ -291,7 +301,10 @@ class ConnectionCore:
             self._break()
 
     def transmit(self, now: float) -> list[Datagram]:
-        """Return the datagrams to send now, and set ``due``. Check ``is_over`` afterwards."""
+        """Return the datagrams to send, and store the next timer deadline in ``due``.
+
+        The connection may end during this call, so the caller must check ``is_over`` afterwards.
+        """
         if self._is_broken:
             return []
         quic = self._quic
@@ -309,7 +322,7 @@ class ConnectionCore:
                 quic.send_ping(0)
                 trials += [(data, address) for data, _ in quic.datagrams_to_send(now)]
             timer = quic.get_timer()
-            if timer is not None and timer <= now:  # it came due while we were working
+            if timer is not None and timer <= now:  # The timer has already expired, so handle it right away.
                 quic.handle_timer(now + TIMER_NUDGE_S)
                 flight += quic.datagrams_to_send(now)
                 timer = quic.get_timer()
@@ -317,7 +330,7 @@ class ConnectionCore:
             self._break()
             return []
         if quic.close_event is not None and (self._is_unheard or not quic.may_say_more):
-            # Anti-amplification: an unvalidated address gets no close beyond three times its bytes.
+            # Send no CONNECTION_CLOSE if the peer never answered or the anti-amplification limit forbids it.
             flight = []
         if timer is None:
             timer = inf
@@ -327,7 +340,8 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._stalls_at)
         else:
-            # Traffic only postpones the keep-alive and the dead-peer timeout, so their deadline is cached.
+            # ``_rests_until`` caches the earlier of the keep-alive and the dead-peer deadline. Traffic can
+            # only postpone these deadlines, so recompute them only when they could be the next to expire.
             if timer >= self._rests_until:
                 self._rests_until = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._rests_until)
@@ -340,7 +354,7 @@ class ConnectionCore:
 
     @property
     def handshake_ends_at(self) -> float:
-        """Latest possible end of the handshake."""
+        """The time at which the handshake times out."""
         return self._deadline
 
     @property
@@ -349,7 +363,7 @@ class ConnectionCore:
         return self._is_broken or (self._quic.close_event is not None and not self._quic.is_close_pending)
 
     def restart(self, quic: MultipathConnection) -> None:
-        """Start another attempt of a failed dial, without the candidate that made the last one fail."""
+        """Restart a failed handshake with the fresh connection ``quic``, to try the remaining addresses."""
         self._quic.release()
         self._quic = quic
         self._responder, self._answered_at = None, inf
@@ -357,7 +371,10 @@ class ConnectionCore:
         self._is_broken = False
 
     def give_up_responder(self) -> bool:
-        """Store the error of a failed attempt and drop its candidate; return whether others are left."""
+        """Record why the handshake failed, and stop dialling the address that answered it.
+
+        Returns True if the dial should be retried with the remaining addresses.
+        """
         error = self._attempt_error()
         if self._failure is None or isinstance(error, IdentityMismatch):
             self._failure = error
@@ -391,12 +408,12 @@ class ConnectionCore:
         return self._paths.add(candidates)
 
     def give_way(self) -> None:
-        """End an unfinished handshake without a close, because another one needs its slot."""
+        """Abort this handshake without notifying the peer, to make room for a new handshake."""
         self._is_broken = True
         self._touch()
 
     def peer_reset(self) -> None:
-        """End without a close, because the peer has lost its state (RFC 9000 section 10.3)."""
+        """End the connection silently after receiving a stateless reset (RFC 9000 section 10.3)."""
         self._is_reset = True
         self._is_broken = True
         self._touch()
@@ -416,7 +433,7 @@ class ConnectionCore:
         self._quic.release()
 
     def lost(self) -> ConnectionLost:
-        """Return how the connection ended; valid once ``is_over``."""
+        """Return the close reason. Call this only when ``is_over`` is true."""
         if self._local_close is not None:
             return self._local_close
         if self._is_reset:
@@ -437,23 +454,23 @@ class ConnectionCore:
             is_transport=event.frame_type is not None,
         )
 
-    # --- for the owner -------------------------------------------------------------------------------------
+    # --- methods called by the application ------------------------------------------------------------------
 
     @property
     def address(self) -> Address:
-        """Current destination of our datagrams; for a dial in progress the first candidate."""
+        """The peer's current address. Until a dial has chosen one, this is its first candidate address."""
         if self._paths is None:
             return cast("Address", self._quic.get_peer_address())
         return self._paths.selected or (self._paths.candidates or self._paths.tried)[0]
 
     @property
     def is_answered(self) -> bool:
-        """Return whether a candidate of this dial has answered and has not been dropped since."""
+        """Return whether any of the dialled addresses has answered the current handshake attempt."""
         return self._responder is not None
 
     @property
     def heard_at(self) -> float:
-        """When the peer was last heard."""
+        """The time at which the last packet from the peer arrived."""
         return max(self._quic.last_received, self.established_at)
 
     @property
@@ -463,17 +480,17 @@ class ConnectionCore:
 
     @property
     def is_closed(self) -> bool:
-        """Return whether nothing can be sent any more."""
+        """Return whether the connection is closing or closed, so that no more data can be sent."""
         return self.phase is Phase.CLOSED or self._is_broken or self._quic.close_event is not None
 
     def open_uni(self) -> int:
-        """Open a unidirectional stream; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._quic.open_uni()
 
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> None:
         """Queue data for the next ``transmit``.
 
-        Dropped and counted when the stream or connection has ended.
+        If the stream or connection has ended, the data is discarded and ``dropped_writes`` is incremented.
         """
         if self.is_closed or not self._quic.send(stream_id, data, is_end=is_end):
             self._table.counters.dropped_writes += 1
@@ -481,7 +498,7 @@ class ConnectionCore:
         self._touch()
 
     def backlog(self, stream_id: int | None) -> int:
-        """Return the bytes accepted and not yet acknowledged, of one stream or of all."""
+        """Return the queued and unacknowledged bytes of a stream, or of all streams if the id is None."""
         return 0 if self.is_closed else self._quic.backlog(stream_id)
 
     def acked(self, stream_id: int) -> int:
@@ -490,15 +507,18 @@ class ConnectionCore:
 
     @property
     def answer_delay_s(self) -> float:
-        """How long the peer delayed its last acknowledgement, for the oldest packet in it."""
+        """The peer's latest ACK delay, counted from our oldest unacknowledged packet."""
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
-        """Delay ACKs of single packets so that they can travel with data, and expect the same of the peer."""
+        """Raise our ACK delay to ``late_ack_s``, so that more ACKs can be piggybacked on data.
+
+        Loss detection then assumes that the peer uses the same delay.
+        """
         self._quic.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Make the peer acknowledge at once what is sent next."""
+        """Add a PING to the next packet, which makes a peer running this code skip its ACK delay."""
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._touch()
@@ -526,10 +546,10 @@ class ConnectionCore:
         return self._quic.is_waiting_for_ack
 
     def ping(self, now: float) -> None:
-        """Ping the peer, so that it sees our current address.
+        """Ping the peer after our address may have changed, and close soon if no answer arrives.
 
-        A server migrates to that address, or sends a stateless reset if it has lost the connection. A
-        client cannot migrate to it: without an answer the connection closes soon.
+        If the peer is the QUIC server, it migrates to our new address. If the peer is the client, it ignores
+        packets from our new address, so the ping times out.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
@@ -538,11 +558,10 @@ class ConnectionCore:
             self._touch()
 
     def try_paths(self, addresses: Iterable[Address], *, is_mutual: bool = False) -> None:
-        """Move to the first of the addresses where the peer answers.
+        """Ping alternative addresses of the peer, and migrate to the first address that answers.
 
-        Only the side that dialled can move: the other side would drop packets from a new address (RFC 9000
-        section 9). ``is_mutual`` means that the peer probes at the same moment. Then the dialled side sends
-        pings too, which open its NAT, but keeps its path.
+        ``is_mutual`` means that the peer pings us at the same time (hole punching). Only a client can migrate
+        (RFC 9000 section 9), so a server pings only if ``is_mutual`` is set, just to open its own NAT.
         """
         if self.phase is not Phase.LIVE or self.is_closed:
             return
@@ -554,16 +573,19 @@ class ConnectionCore:
 
     @property
     def is_iroh(self) -> bool:
-        """Return whether the peer's transport parameters are those of a plain iroh node."""
+        """Return whether the transport parameters show that the peer runs iroh rather than this program."""
         return self._quic.is_iroh
 
     @property
     def announced(self) -> tuple[SocketAddr, ...]:
-        """The addresses that an iroh node that we dialled has named as its own; unverified."""
+        """The unverified addresses that the peer announced; empty unless we dialled an iroh node."""
         return tuple(self._quic.announced.values()) if self.is_iroh and not self.inbound else ()
 
     def probe(self, addresses: Iterable[Address], now: float, *, own: Sequence[SocketAddr] = ()) -> None:
-        """Like ``try_paths``, for an iroh node that we dialled; it is asked to probe ``own`` meanwhile."""
+        """Probe ``addresses`` of an iroh node that we dialled, and migrate to the first that answers.
+
+        ``own`` lists our addresses, which the node is asked to probe in return for hole punching.
+        """
         if self.phase is not Phase.LIVE or self.is_closed or self._paths is None or not self.is_iroh:
             return
         if self._migration is None:
@@ -621,10 +643,11 @@ class ConnectionCore:
         table = self._table
         proven = self._quic.proven_peer
         if proven is None or (self.peer is not None and proven != self.peer):
-            # Cannot happen while rpk.py is correct. If it is not, the peer must still not get in.
+            # Defence in depth: the TLS layer (rpk.py) should already have rejected this peer.
             self._close(ConnectionLost(int(QuicErrorCode.INTERNAL_ERROR), "", False, LossKind.LOCAL, True))
             return
-        if not table.has_room(inbound=self.inbound):  # the last slot was taken during the handshake
+        # Other connections may have filled the connection limit while this handshake was running.
+        if not table.has_room(inbound=self.inbound):
             table.counters.refused += 1
             self._is_given_up = True
             self._failure = too_many_connections(table.limits)
@@ -673,7 +696,10 @@ class ConnectionCore:
 
     @property
     def _stalls_at(self) -> float:
-        """When a dial drops an address that answered but then stalled; inf if no other address is left."""
+        """The time at which a dial gives up on an address that answered but did not finish the handshake.
+
+        It is infinite if there is no other address to try.
+        """
         if self._paths is None or len(self._paths.candidates) < 2:
             return inf
         return self._answered_at + self._table.limits.dial_stall_s

@@ -1,8 +1,8 @@
 """Connection table of one endpoint: assigns datagrams to connections, accepts and dials connections.
 
-Sans-IO: ``receive``, ``on_deadline`` and the methods of connections change state. Then ``take_events``
-returns what happened, ``transmit`` what to send (one pass per connection, however many datagrams arrived),
-and ``deadline`` when to call ``on_deadline``. Call ``transmit`` before ``deadline``.
+This module does no I/O. The caller feeds in datagrams with ``receive`` and timer expiries with
+``on_deadline``. It then collects events with ``take_events`` and outgoing datagrams with ``transmit``.
+Finally it sets its timer to ``deadline()``, which is up to date only after ``transmit``.
 """
 
 from __future__ import annotations
@@ -42,13 +42,15 @@ if TYPE_CHECKING:
     from aioquic.quic.configuration import QuicConfiguration
 
 RESET_KEY_LABEL = b"kukuri-sidecar/quic-stateless-reset/1"
-MAX_FAREWELLS = 64  # closed connections that still answer late packets; 1-2 KB each
-FAREWELL_S = 1.0  # about 3 PTO on a slow path (RFC 9000 section 10.2)
+# Limit on closed connections that are remembered to answer late packets; each takes 1-2 KB.
+MAX_FAREWELLS = 64
+# A closed connection is remembered for this long, about 3 PTO on a slow path (RFC 9000 section 10.2).
+FAREWELL_S = 1.0
 CID_TABLE_START = 1  # offset of the connection id in a short header
 
 
 class EndpointCore:
-    """All QUIC connections of one identity."""
+    """A QUIC endpoint without I/O, which manages all inbound and outbound connections of one key pair."""
 
     def __init__(
         self,
@@ -63,8 +65,9 @@ class EndpointCore:
         silence_library_log()
         congestion.register()
         self.counters = QuicCounters() if counters is None else counters
-        self.connections: dict[ConnectionCore, None] = {}  # in every phase but CLOSED
-        self.flights = 0  # total of flights, which are the datagrams of one connection in one ``transmit``
+        # Ordered set of all connections that are handshaking or established.
+        self.connections: dict[ConnectionCore, None] = {}
+        self.flights = 0  # Incremented by ``transmit`` once for each connection that had datagrams to send.
         self._secret = secret
         self._alpns = list(alpns)
         self._limits = limits
@@ -76,7 +79,7 @@ class EndpointCore:
         self._table = Table(limits, rng, self.counters, self._events, {}, {})
         self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
-        # Client configurations by ALPN; needs no limit, as the node dials only a few protocols.
+        # Cache of client configurations, keyed by ALPN. It stays small because we dial only a few protocols.
         self._clients: dict[str, QuicConfiguration] = {}
 
     # --- input ---------------------------------------------------------------------------------------------
@@ -125,9 +128,9 @@ class EndpointCore:
             dirty[connection] = None
 
     def on_deadline(self, now: float) -> None:
-        """Run everything that is due by ``now``.
+        """Handle the timers of all connections that have expired by ``now``.
 
-        With a due keep-alive, those that are due soon are sent as well.
+        If any connection needs a keep-alive, other connections send theirs slightly early to save wake-ups.
         """
         due = [connection for connection in self.connections if now >= connection.due]
         ping_until = now
@@ -142,9 +145,9 @@ class EndpointCore:
         self._forget_farewells(now)
 
     def configure(self, limits: QuicLimits) -> None:
-        """Apply other limits; no connection is closed.
+        """Apply new limits without closing any connection.
 
-        What a handshake has negotiated (idle timeout, windows, streams) changes for new connections only.
+        Transport parameters (idle timeout, windows, stream limits) change only for future connections.
         """
         self._limits = self._table.limits = limits
         self._admission.configure(limits)
@@ -156,11 +159,10 @@ class EndpointCore:
     def dial(
         self, peer: EndpointId | None, alpn: str, candidates: Sequence[Address], now: float, deadline: float
     ) -> ConnectionCore:
-        """Dial all ``candidates`` at once; ends with Established or, by ``deadline``, with DialFailed.
+        """Start a handshake with all ``candidates`` addresses at once, and return the new connection.
 
-        Without ``peer``, any endpoint that answers is accepted, and proves its own id in the handshake.
-
-        Raises LimitReached when too many dials or connections are open.
+        An Established or DialFailed event reports the result by ``deadline``. If ``peer`` is None, any
+        authenticated endpoint is accepted. Raises LimitReached if too many dials or connections are open.
         """
         limits = self._limits
         if len(self._table.dials) >= limits.max_dials:
@@ -197,7 +199,7 @@ class EndpointCore:
 
     @property
     def our_cids(self) -> dict[bytes, ConnectionCore | ClosedConnection]:
-        """The live table of our connection ids, for ``demux.classify``."""
+        """The map from our connection ids to connections, used to tell QUIC from other UDP traffic."""
         return self._table.by_cid
 
     @property
@@ -223,7 +225,7 @@ class EndpointCore:
         }
 
     def take_events(self) -> list[QuicEvent]:
-        """Return what happened since the last call, in order."""
+        """Return the queued events in order, and clear the queue."""
         events = self._events[:]
         self._events.clear()
         return events
@@ -251,7 +253,7 @@ class EndpointCore:
         return out
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` must run. A scan: 3 us for 50 connections."""
+        """Return the earliest timer deadline of any connection. Scanning 50 connections takes 3 us."""
         return min((connection.due for connection in self.connections), default=inf)
 
     # --- internals -----------------------------------------------------------------------------------------
@@ -301,17 +303,18 @@ class EndpointCore:
         )
         connection = ConnectionCore(self._table, quic, deadline=now + self._limits.handshake_deadline_s)
         connection.add_cid(quic.host_cid)
-        connection.add_cid(admitted.destination_cid)  # the client's choice; repeated Initials carry it
+        # Also register the connection id that the client chose, because retransmitted Initials still use it.
+        connection.add_cid(admitted.destination_cid)
         self.connections[connection] = None
         self._table.half_open[connection] = address
         return connection
 
     def _place_for(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
-        """Return whether a handshake from ``host`` may begin, and which unfinished one to evict for it.
+        """Return (whether ``host`` may start a handshake, the unfinished handshake to evict or None).
 
-        Otherwise a few machines could block all slots with handshakes that they never finish. An honest one
-        is done within a second. So when no slot is free, an older one is evicted, from the address that has
-        the most.
+        Eviction stops attackers from filling all slots with handshakes that they never finish. Only
+        handshakes older than ``handshake_grace_s`` are evicted, starting with the IP address that has the
+        most unfinished handshakes.
         """
         half_open, limits = self._table.half_open, self._limits
         hosts = [address[0] for address in half_open.values()]
@@ -331,8 +334,8 @@ class EndpointCore:
     def _has_room_for(self, host: str) -> bool:
         """Return whether another inbound connection from ``host`` is allowed.
 
-        Loopback is exempt. The limit per network does not apply to private addresses: a class room shares a
-        /24.
+        Loopback has no limit. Private addresses have the per-IP limit but no per-subnet limit, because many
+        honest peers on a LAN share one /24.
         """
         most = self._limits.max_connections_per_ip
         if is_mapped(host):
@@ -394,7 +397,7 @@ class EndpointCore:
             self._drop_farewell(next(iter(self._farewells)))
 
     def _late(self, farewell: ClosedConnection) -> None:
-        """Repeat our close for a peer that still sends, ever more rarely (RFC 9000 section 10.2.1)."""
+        """Resend our CONNECTION_CLOSE on the 1st, 2nd, 4th, 8th, ... late packet (RFC 9000 10.2.1)."""
         farewell.seen += 1
         if farewell.seen & (farewell.seen - 1) == 0:
             self._admission.replies += farewell.datagrams

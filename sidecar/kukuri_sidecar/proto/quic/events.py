@@ -1,4 +1,4 @@
-"""Events of the endpoint core for its owner. Every event names its connection."""
+"""Events that ``EndpointCore`` reports to the application, each about one connection."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 class LossKind(StrEnum):
     """Why a connection ended."""
 
-    IDLE = "idle"  # nothing arrived for the idle time, or no path was left
+    IDLE = "idle"  # the connection timed out, or no usable network path was left
     CLOSED = "closed"  # closed by the peer, or by aioquic because the peer violated the protocol
     RESET = "reset"  # the peer lost its state (stateless reset)
-    LOCAL = "local"  # we closed it
+    LOCAL = "local"  # our application closed the connection
 
 
 class ConnectionLost(Struct, frozen=True):
@@ -40,7 +40,7 @@ class Established(Struct, frozen=True):
 
 
 class DialFailed(Struct, frozen=True):
-    """The dial ended without a connection; ``error`` is for the caller."""
+    """A dial failed; ``error`` is the exception to raise to whoever started the dial."""
 
     connection: ConnectionCore
     error: SidecarError
@@ -48,7 +48,10 @@ class DialFailed(Struct, frozen=True):
 
 @dataclass(slots=True)
 class StreamData:
-    """Stream data in order; ``end`` marks the end of the stream. Give the credit back by ``consume``."""
+    """In-order data arrived on a stream; ``end`` is true if the stream ends with it (FIN).
+
+    Call the connection's ``consume`` after processing the data, to grant the peer new flow control credit.
+    """
 
     connection: ConnectionCore
     stream_id: int
@@ -57,7 +60,7 @@ class StreamData:
 
 
 class StreamReset(Struct, frozen=True):
-    """The peer reset its sending side; the credit has been returned already."""
+    """The peer sent RESET_STREAM. The stream's flow control credit is released without ``consume``."""
 
     connection: ConnectionCore
     stream_id: int
@@ -73,19 +76,19 @@ class StreamStopped(Struct, frozen=True):
 
 
 class Progressed(Struct, frozen=True):
-    """Acknowledgements arrived: backlogs may be smaller."""
+    """The peer acknowledged packets, so the send buffers of the streams may have room again."""
 
     connection: ConnectionCore
 
 
 class Moved(Struct, frozen=True):
-    """The peer has another address now."""
+    """The connection has migrated to a different remote address."""
 
     connection: ConnectionCore
 
 
 class AddressesAnnounced(Struct, frozen=True):
-    """An iroh node that we dialled has named a new address of its own."""
+    """An iroh node that we dialled has announced another address at which it may be reachable."""
 
     connection: ConnectionCore
 
@@ -98,7 +101,7 @@ class NoteReceived(Struct, frozen=True):
 
 
 class Closed(Struct, frozen=True):
-    """An established connection ended; its last event."""
+    """An established connection has ended. No further events follow for this connection."""
 
     connection: ConnectionCore
     lost: ConnectionLost

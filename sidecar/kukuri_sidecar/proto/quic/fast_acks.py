@@ -1,7 +1,7 @@
-"""Batch processing of acknowledgements: one accounting step per flight and stream, not one per packet.
+"""Processes acknowledged packets in batches, which is faster than aioquic's per-packet bookkeeping.
 
-aioquic still interprets each acknowledgement (round-trip time, losses, probes). It gets only the newest
-packet of each range; all older packets of the range are settled here.
+The largest packet of each ACK range is still left to aioquic, so that its RTT estimation and loss detection
+keep working. The other packets of the range are marked as delivered here.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from aioquic.quic.rangeset import RangeSet
     from aioquic.quic.stream import QuicStreamSender
 
-Piece = tuple["QuicStreamSender", int, int, bool]  # stream, start and stop offset, FIN
+# The stream data in one STREAM frame, as (stream sender, start offset, end offset, has FIN).
+Piece = tuple["QuicStreamSender", int, int, bool]
 
 
 class SentPacket:
@@ -66,7 +67,7 @@ class SentPacket:
     @property
     def delivery_handlers(
         self,
-    ) -> list[tuple[Any, tuple[Any, ...]]]:  # Any: aioquic's callbacks have different arguments
+    ) -> list[tuple[Any, tuple[Any, ...]]]:  # Typed Any because the callbacks have different signatures.
         """Callbacks that aioquic runs when it declares this packet acknowledged or lost."""
         handlers: list[tuple[Any, tuple[Any, ...]]] = [
             (sender.on_data_delivery, (start, stop, is_end)) for sender, start, stop, is_end in self.pieces

@@ -1,9 +1,9 @@
-"""Fast path for receiving: 1-RTT packets with stream data or ACKs, on the known path of a known peer.
+"""Fast path for receiving 1-RTT packets with STREAM or ACK frames on the current, validated path.
 
-aioquic has no hot spot; its time goes into many small Python steps, so only fewer steps per packet
-help. Any packet that is not a frequent case goes to aioquic before state has changed, and so does the rest of
-a packet from its first rare frame on. All limits of ``bounded.py`` hold: a frame that would touch a
-reassembly buffer or a limit counts as rare.
+It saves CPU time by running fewer Python operations per packet than aioquic. Other packets are passed to
+aioquic untouched. If a packet has a frame that the fast path cannot handle, aioquic processes that frame and
+the rest of the packet. This includes stream data that is out of order or exceeds flow control, so the limits
+of ``bounded.py`` still apply.
 """
 
 from __future__ import annotations
@@ -29,23 +29,26 @@ if TYPE_CHECKING:
     from aioquic.quic.connection import QuicNetworkPath
 
 CONNECTED = QuicConnectionState.CONNECTED
-SHORT_HEADER = 0x40  # RFC 9000 section 17.3.1: form 0, fixed bit 1
-SAMPLE_AT, SAMPLE_BYTES = 4, 16  # RFC 9001 section 5.4.2, counted from the packet number
+SHORT_HEADER = 0x40  # A short header starts with the bits 01 (RFC 9000 section 17.3.1).
+# The header protection sample starts 4 bytes after the start of the packet number and is 16 bytes long (RFC
+# 9001 section 5.4.2).
+SAMPLE_AT, SAMPLE_BYTES = 4, 16
 MASK_BYTES = 16
 STREAM_WITHOUT_END, ACK = 0x08, 0x02
 # The RTT-dependent idle timeout is cached for this long, because computing it takes 2 us.
 IDLE_REFRESH_S = 1.0
-# Acknowledge at once after this many packets, so a fast sender need not wait (RFC 9000 13.2.2 suggests 2).
+# Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
-LONE_PACKETS = 4  # Above this many unacknowledged packets, the shorter ACK delay ``ack_delay_s`` applies.
-# Size of a full datagram, out of the 1,200 bytes that every path carries. A smaller datagram means the
-# sender's queue is empty.
+# Once more than this many received packets await our ACK, the ACK delay is shortened to ``ack_delay_s``.
+LONE_PACKETS = 4
+# A datagram of at least this size counts as full (QUIC's minimum MTU is 1,200 bytes). A full datagram
+# suggests that the sender has more data queued.
 FULL_BYTES = 1_150
 VARINT_MASKS = (0x3F, 0x3FFF, 0x3FFF_FFFF, 0x3FFF_FFFF_FFFF_FFFF)
 
 
 class StreamRun(QuicEvent):
-    """Data of one stream that arrived in order and at once; replaces several StreamDataReceived."""
+    """Event that merges the data of consecutive STREAM frames of one stream, to save per-frame events."""
 
     __slots__ = ("parts", "size", "stream_id")
 
@@ -56,7 +59,7 @@ class StreamRun(QuicEvent):
 
     @property
     def data(self) -> bytes:
-        """All data in one piece."""
+        """The data of all merged frames, concatenated."""
         return self.parts[0] if len(self.parts) == 1 else b"".join(self.parts)
 
 
@@ -76,7 +79,7 @@ def _nearest(number: int, expected: int, window: int) -> int:
 
 
 def header_masks(protection: Any, samples: Iterable[bytes]) -> bytes:
-    """Return 16 bytes for each sample, of which the first five mask a header (RFC 9001 section 5.4)."""
+    """Return the concatenated header protection masks, 16 bytes per sample (RFC 9001 section 5.4)."""
     if protection._is_chacha20:
         return b"".join([protection._mask(sample).ljust(MASK_BYTES, b"\0") for sample in samples])
     masks: bytes = protection._encryptor.update(b"".join(samples))
@@ -86,14 +89,17 @@ def header_masks(protection: Any, samples: Iterable[bytes]) -> bytes:
 class FastReceive(MultipathConnection):
     """Connection that processes common 1-RTT packets itself and passes all others to aioquic."""
 
-    _receiving: Any = None  # Any: aioquic's keys and packet space of 1-RTT, once the handshake is confirmed
+    # Caches (1-RTT receive keys, packet number space) once the handshake is confirmed.
+    _receiving: Any = None
     _full_bytes: float = FULL_BYTES
-    _is_held_up = False  # the last datagram was full: the peer may need our ACK to send more
+    # True if the last datagram was full-sized, so the peer may be waiting for our ACK to send more.
+    _is_held_up = False
     _unanswered = 0  # Ack-eliciting packets received since we last sent an ACK.
     _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
     _idle_at = -1e9
-    _run: StreamRun | None = None  # the newest event, while data can be added to it
+    # The latest stream data event, which is extended as long as it is last in the event queue.
+    _run: StreamRun | None = None
 
     def _arm_receiving(self) -> Any:
         if (
@@ -106,9 +112,10 @@ class FastReceive(MultipathConnection):
         return self._receiving
 
     def acknowledge_late(self) -> None:
-        """Like the method of ``BoundedConnection``. Full datagrams no longer cause an early ACK.
+        """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
 
-        A sidecar's congestion window is never so small that it has to wait for the ACK of a few packets.
+        This does not stall a peer running this code, whose minimum congestion window is larger than the few
+        packets that we leave unacknowledged.
         """
         super().acknowledge_late()
         self._full_bytes = inf
@@ -139,15 +146,16 @@ class FastReceive(MultipathConnection):
     def _take_slowly(self, data: bytes, addr: Any, now: float) -> None:
         newest = self._space.largest_received_packet
         super().receive_datagram(data, addr, now)
-        # The fast path knows one connection id, and aioquic follows the peer to another one only as a server.
+        # The fast path accepts only packets addressed to ``host_cid``. When the peer switches to another of
+        # our connection ids, aioquic updates ``host_cid`` only on servers, so update it here for clients.
         if self._is_client and self._space.largest_received_packet > newest and not data[0] & 0x80:
             self.host_cid = data[1 : 1 + len(self.host_cid)]
 
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
-        """Process packets from index ``at`` on, up to one that needs aioquic or may have changed our state.
+        """Process datagrams on the fast path from ``run[at]`` on; return the first unprocessed index.
 
-        Return the index that was reached. Packets in order that contain only stream data are recorded
-        together.
+        Stops before a packet that only aioquic can handle. Also stops after a packet with anything but
+        in-order stream data, because such a packet may have changed the connection state.
         """
         keys, space = self._receiving
         path = self._network_paths[0]
@@ -171,12 +179,14 @@ class FastReceive(MultipathConnection):
             data = run[at]
             mask_at = at * MASK_BYTES
             first = data[0] ^ (masks[mask_at] & 0x1F)
-            if first & 0xDC != first_bits or not data.startswith(cid, 1):  # reserved bits or a key update
+            # Leave the packet to aioquic if its header form, reserved bits, key phase or connection id are
+            # not the expected ones.
+            if first & 0xDC != first_bits or not data.startswith(cid, 1):
                 break
             if first != last_first:
                 last_first, prefix = first, b"%c%b" % (first, cid)
 
-            # Packet number (RFC 9000 appendix A.3).
+            # Unmask the truncated packet number and expand it to its full value (RFC 9000 appendix A.3).
             size = (first & 3) + 1
             body_at = number_at + size
             if size == 2:  # Two-byte packet numbers are the common case: aioquic and our fast path send them.
@@ -209,7 +219,8 @@ class FastReceive(MultipathConnection):
                 end += 1
                 continue
 
-            # Another frame: aioquic needs all earlier packets to be recorded, and may change any state.
+            # The rest of this packet goes to aioquic's frame handlers. They need up-to-date state, so record
+            # the preceding packets as received first.
             if end > begin:
                 self._record(begin, end, last_first, end - begin, now)
             self._follow_spin(number, first)
@@ -237,7 +248,10 @@ class FastReceive(MultipathConnection):
             self._spin_highest_pn = number
 
     def _record(self, begin: int, end: int, first: int, eliciting: int, now: float) -> None:
-        """Record the packets ``begin`` to ``end - 1``, of which ``eliciting`` need an acknowledgement."""
+        """Mark packet numbers ``begin`` to ``end - 1`` as received, and schedule an ACK if needed.
+
+        ``eliciting`` is the number of ack-eliciting packets; ``first`` is the header byte with the spin bit.
+        """
         _, space = self._receiving
         newest, expected = end - 1, space.largest_received_packet + 1
         self._follow_spin(newest, first)
@@ -265,12 +279,14 @@ class FastReceive(MultipathConnection):
             if before < ACK_AT_PACKETS <= after:
                 space.ack_at = now
             elif space.ack_at > soon and (
-                after > LONE_PACKETS or self._is_held_up or begin != expected  # a gap may be a loss
+                # Acknowledge sooner if many packets await an ACK, the peer may be blocked, or a gap in the
+                # packet numbers suggests a loss.
+                after > LONE_PACKETS or self._is_held_up or begin != expected
             ):
                 space.ack_at = soon
 
     def _take_streams(self, plain: bytes, at: int) -> int:
-        """Process STREAM frames from ``at`` on that continue their streams; return where others begin."""
+        """Deliver in-order STREAM frames from offset ``at`` on; return the first unprocessed offset."""
         end = len(plain)
         credit = self._local_max_data
         while at < end:
@@ -286,7 +302,7 @@ class FastReceive(MultipathConnection):
                     offset, data_at = _varint(plain, data_at)
                 if kind & 2:
                     size = plain[data_at]
-                    if size >> 6 == 1:  # the usual size: two bytes
+                    if size >> 6 == 1:  # The length is usually a two-byte varint, so decode that case inline.
                         size = (size & 0x3F) << 8 | plain[data_at + 1]
                         data_at += 2
                     else:
@@ -295,7 +311,7 @@ class FastReceive(MultipathConnection):
                 else:
                     stop_at = end
                     size = end - data_at
-            except IndexError:  # truncated: aioquic reports the error
+            except IndexError:  # The frame is truncated; leave it to aioquic, which reports the error.
                 break
             stream = self._streams.get(stream_id)
             if stream is None or size <= 0 or stop_at > end:
@@ -318,7 +334,7 @@ class FastReceive(MultipathConnection):
         return at
 
     def _take_others(self, plain: bytes, at: int, path: QuicNetworkPath, now: float) -> bool:
-        """Process the frames of a packet from ``at`` on; return whether it needs an acknowledgement."""
+        """Process a packet's frames from offset ``at`` on; return whether the packet is ack-eliciting."""
         is_eliciting = at > 0
         while at < len(plain):
             if plain[at] == ACK:
@@ -331,7 +347,7 @@ class FastReceive(MultipathConnection):
             buffer.seek(body_at)
             try:
                 self._handle_ack_frame(self._context(path, now), ACK, buffer)
-            except BufferReadError:  # truncated: aioquic reports the error
+            except BufferReadError:  # The frame is truncated; leave it to aioquic, which reports the error.
                 break
             streams_at = buffer.tell()
             at = self._take_streams(plain, streams_at)

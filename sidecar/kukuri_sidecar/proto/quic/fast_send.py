@@ -1,9 +1,8 @@
-"""Fast path for sending: flights of stream data and acknowledgements, when nothing else is pending.
+"""Fast path for sending 1-RTT packets that contain only STREAM and ACK frames.
 
-A packet is a plain join of its frames, and one AES call computes the header protection of a whole flight.
-Anything else (limits, pings, resets, FINs without data, new connection ids, key updates, the close) is left
-to aioquic, and so is everything before the handshake is confirmed. Congestion control, pacing, flow control
-and the meaning of every frame stay with aioquic and ``bounded.py``.
+It bypasses aioquic's packet builder and computes the header protection of all packets with one AES call, but
+still obeys congestion control, pacing and flow control. aioquic sends instead until the handshake is
+confirmed, and whenever another frame type, a FIN without data or a key update is pending.
 """
 
 from __future__ import annotations
@@ -27,11 +26,14 @@ if TYPE_CHECKING:
     from aioquic.quic.connection import QuicConnectionId, QuicNetworkPath
     from aioquic.quic.recovery import QuicPacketSpace
 
-NUMBER_BYTES = 2  # length of each packet number, as aioquic
+NUMBER_BYTES = 2  # Packet numbers are always encoded in two bytes, as aioquic does.
 TAG_BYTES = 16
-FRAME_OVERHEAD_BYTES = 24  # the largest header of a STREAM frame, and at least one byte of data
-ACK_ROOM_BYTES = 512  # 64 ranges usually fit; otherwise push_ack_frame leaves out the oldest
-ACK_OF_ACK_EVERY = 8  # as aioquic: while there are gaps, every eighth packet asks to be acknowledged
+FRAME_OVERHEAD_BYTES = 24  # Space needed for the largest STREAM frame header plus at least one byte of data.
+# Size limit of an ACK frame. It usually holds 64 ranges; the oldest ranges are omitted if they do not fit.
+ACK_ROOM_BYTES = 512
+# While our ACKs have gaps, every eighth ACK-only packet carries a PING, as in aioquic. Once the peer
+# acknowledges that packet, we can stop repeating the old ACK ranges.
+ACK_OF_ACK_EVERY = 8
 
 
 def _varint(value: int) -> bytes:
@@ -45,11 +47,12 @@ def _varint(value: int) -> bytes:
 
 
 class FastConnection(FastReceive):
-    """BoundedConnection with the fast paths both ways; overrides ``datagrams_to_send`` and ``get_timer``."""
+    """Connection that builds common 1-RTT packets itself, in addition to the fast path for receiving."""
 
-    _sending: Any = None  # Any: aioquic's keys, packet space and CRYPTO sender of 1-RTT
-    # Two overrides below maintain this flag, so that not every flight has to check eight connection ids.
-    _has_new_cids = True  # there may be ids that the peer does not know yet
+    # Caches (keys, packet number space, CRYPTO stream sender) for 1-RTT once the handshake is confirmed.
+    _sending: Any = None
+    # True if a NEW_CONNECTION_ID frame may be pending. The flag saves scanning all ids on every send.
+    _has_new_cids = True
 
     def __init__(self, **arguments: Any) -> None:
         # The keyword arguments are typed Any because they go to the base class unchanged.
@@ -73,7 +76,10 @@ class FastConnection(FastReceive):
         return self._sending
 
     def _streams_to_serve(self) -> deque[Any] | None:
-        """Return the streams with data, in order of service; None when anything else may be pending."""
+        """Return the streams that have data to send, in sending order.
+
+        Returns None if a frame may be pending that only aioquic can send.
+        """
         path = self._network_paths[0]
         if (
             self._ping_pending
@@ -89,16 +95,17 @@ class FastConnection(FastReceive):
         ):
             return None
         for limit in (self._local_max_streams_uni, self._local_max_streams_bidi):
-            # aioquic holds MAX_STREAMS back until it grants more streams than the peer has left.
+            # This mirrors aioquic's condition for sending MAX_STREAMS: the increase of the limit must exceed
+            # the number of streams that the peer can still open.
             if limit.sent != limit.value and limit.value - limit.sent > limit.sent - limit.used:
                 return None
         if self._has_new_cids:
             if not all(cid.was_sent for cid in self._host_cids):
                 return None
             self._has_new_cids = False
-        serve: deque[Any] = deque()  # Any: aioquic's streams, whose private parts we read
+        serve: deque[Any] = deque()  # Typed Any because we read private attributes of aioquic's streams.
         for stream in self._streams_queue:
-            sender: Any = stream.sender  # Any: its ranges are private
+            sender: Any = stream.sender  # Typed Any because we read its private list of unsent ranges.
             receiver = stream.receiver
             if (
                 receiver.stop_pending
@@ -113,7 +120,7 @@ class FastConnection(FastReceive):
             if not sender.buffer_is_empty and not stream.is_blocked:
                 if sender._pending._RangeSet__ranges:
                     serve.append(stream)
-                elif sender._pending_eof:  # a FIN without data
+                elif sender._pending_eof:  # Only aioquic can send a FIN without data.
                     return None
                 else:
                     sender.buffer_is_empty = True
@@ -148,7 +155,7 @@ class FastConnection(FastReceive):
             flight += self._probe(size, pair, space, now)
         return flight
 
-    # Faster than aioquic's version: after the handshake there is one packet space, and usually one path.
+    # This override is faster than aioquic's method because it checks only the 1-RTT packet number space.
     def get_timer(self) -> float | None:
         """Return when to call ``handle_timer``, as aioquic does."""
         armed = self._sending
@@ -167,7 +174,7 @@ class FastConnection(FastReceive):
         return timer
 
     def path_changed(self) -> None:
-        """Return to small datagrams: the new path may carry less than the old one."""
+        """Fall back to the minimum datagram size, because the new path may have a smaller MTU."""
         self._mtu.doubt()
         self._use_mtu()
 
@@ -182,7 +189,10 @@ class FastConnection(FastReceive):
         self._has_new_cids = True  # If the NEW_CONNECTION_ID frame was lost, the id has to be sent again.
 
     def _probe(self, size: int, pair: Any, space: QuicPacketSpace, now: float) -> list[tuple[bytes, Any]]:
-        """Return a PING of ``size`` bytes; its loss is no sign of congestion (RFC 9000 section 14.4)."""
+        """Build a path MTU probe, which is a PING padded to ``size`` bytes.
+
+        The probe does not count as in flight, so losing it does not signal congestion (RFC 9000 14.4).
+        """
         number = self._packet_number
         self._packet_number += 1
         prefix = self._header_start(pair)
@@ -229,18 +239,19 @@ class FastConnection(FastReceive):
             if is_ack_due:
                 is_ack_due = False
                 if len(space.ack_queue) > 1 and self._packet_number % ACK_OF_ACK_EVERY == 0 and not serve:
-                    return super().datagrams_to_send(now)  # aioquic adds a PING
+                    # Let aioquic send this ACK, because it adds a PING to get the ACK acknowledged.
+                    return super().datagrams_to_send(now)
                 frames.append(self._ack(space, now))
                 room -= len(frames[0])
                 acks_up_to = space.largest_received_packet
             if paced < packets and window >= capacity + overhead:
                 while serve and room > FRAME_OVERHEAD_BYTES:
                     stream = serve[0]
-                    # A single stream fills as many packets as may be sent.
+                    # If only one stream has data, take frames for several packets from it in one call.
                     is_alone = len(serve) == 1 and not frames
                     most = min(packets - paced, window // (capacity + overhead)) if is_alone else 1
                     cut = self._cut(stream, room, capacity, most)
-                    if not cut:  # blocked by flow control
+                    if not cut:  # Flow control blocks this stream, so skip it.
                         serve.popleft()
                         continue
                     served[stream] = None
@@ -280,7 +291,8 @@ class FastConnection(FastReceive):
         if paced and not self._ack_eliciting_sent_since_receipt:
             self._be_idle_from(now)
             self._ack_eliciting_sent_since_receipt = True
-        if served and len(self._streams_queue) > 1:  # streams that were served go to the end
+        # For round-robin fairness, move the streams that have just sent to the back of the queue.
+        if served and len(self._streams_queue) > 1:
             waiting = [stream for stream in self._streams_queue if stream not in served]
             self._streams_queue = waiting + list(served)
         flight = self._seal(plan, prefix, keys, space, now)
@@ -291,7 +303,7 @@ class FastConnection(FastReceive):
     def _seal(
         self, plan: list[tuple[bytes, list[Piece], int]], prefix: bytes, keys: Any, space: Any, now: float
     ) -> list[tuple[bytes, Any]]:
-        """Encrypt the planned frames as packets, and record these as sent."""
+        """Encrypt each entry of ``plan`` as one packet, record it as sent, and return the datagrams."""
         control = self._loss._cc
         is_model = type(control) is BandwidthModel
         encrypt, iv = keys.aead._aead.encrypt, keys.aead._iv
@@ -304,8 +316,8 @@ class FastConnection(FastReceive):
             header = prefix + (number & 0xFFFF).to_bytes(NUMBER_BYTES, "big")
             bodies.append(encrypt((iv ^ number).to_bytes(12, "big"), content, header))
             size = overhead + len(content)
-            # Like QuicPacketRecovery.on_packet_sent, for a whole flight. Any: has the interface of aioquic's
-            # record.
+            # Register the packet for loss recovery, as aioquic's ``on_packet_sent`` would. It is typed Any
+            # because SentPacket imitates aioquic's QuicSentPacket without subclassing it.
             sent: Any = SentPacket(number, now, size, pieces, space, acks_up_to)
             sent_packets[number] = sent
             number += 1
@@ -333,9 +345,9 @@ class FastConnection(FastReceive):
         return buffer.data
 
     def _cut(self, stream: Any, room: int, capacity: int, most: int) -> list[tuple[bytes, Piece]]:
-        """Take the next STREAM frames out of a stream, at most ``most``; none if flow control forbids it.
+        """Encode up to ``most`` STREAM frames from the stream's unsent data, as far as flow control allows.
 
-        The first one has ``room`` bytes, the others ``capacity``.
+        The first frame takes at most ``room`` bytes, and each further frame at most ``capacity`` bytes.
         """
         sender = stream.sender
         ranges = sender._pending._RangeSet__ranges

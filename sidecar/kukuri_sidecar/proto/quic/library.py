@@ -1,7 +1,7 @@
-"""aioquic's internals that we depend on: the review list for every new release.
+"""Source hashes of the aioquic internals that we depend on, which show what to review on an upgrade.
 
-``changed_sources`` compares these functions with the release that was reviewed. Tests run it; the import does
-not, because it takes 12 ms and a frozen program contains no sources.
+``changed_sources`` compares the installed aioquic with these hashes. Only tests call it, because it takes 12
+ms and the frozen executable contains no source code.
 """
 
 from __future__ import annotations
@@ -14,69 +14,123 @@ from typing import Any
 from aioquic import _crypto, tls
 from aioquic.quic import connection, crypto, packet_builder, rangeset, recovery, stream
 
-# Overridden in bounded.py, multipath.py, rpk.py and fast_send.py; each comment says what for.
+# Source hashes of the aioquic methods that our subclasses override.
 _OVERRIDDEN: dict[str, str] = {
-    "QuicConnection._initialize": "0f14f921818841fe",  # raw keys instead of X.509
-    "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",  # reports acknowledgements and their delay
-    "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",  # 64 KiB per epoch
-    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",  # acknowledges at once
-    "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",  # reports it after our FIN too
-    "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",  # 256 ranges; acknowledges a FIN at once
-    "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",  # notices a lost connection id
-    "QuicConnection._parse_transport_parameters": "935255367c42f69c",  # reads the offer of multipath
-    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",  # reset tokens that survive a restart
-    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",  # our limits, token and multipath
-    "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",  # REACH_OUT; a window of 0 grants nothing
-    "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",  # credit follows consumption
-    "Context._set_peer_certificate": "492eec334d44a975",  # parses and checks the raw key
-    "Context._server_handle_certificate": "bb479a368cd22382",  # refuses a client without a key
+    # Our override installs a TLS context that uses raw public keys instead of X.509.
+    "QuicConnection._initialize": "0f14f921818841fe",
+    # Our override records that an ACK arrived and how long the peer delayed it.
+    "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
+    # Our override limits CRYPTO data to 64 KiB per encryption level.
+    "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",
+    # Our override acknowledges a PING without the usual ACK delay.
+    "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",
+    # Our override emits an event for STOP_SENDING even if we have already sent a FIN.
+    "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",
+    # Our override limits a stream to 256 out-of-order ranges and acknowledges a FIN at once.
+    "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",
+    # Our override tells the fast send path that a NEW_CONNECTION_ID frame may need resending.
+    "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",
+    # Our override also reads the peer's multipath and NAT traversal parameters.
+    "QuicConnection._parse_transport_parameters": "935255367c42f69c",
+    # Our override derives the stateless reset tokens from a key, so that they survive a restart.
+    "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
+    # Our override appends the multipath parameters. The original must send our stream limits and reset token.
+    "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",
+    # Our override also writes iroh's REACH_OUT frames. The original must not raise MAX_DATA if its window is
+    # 0.
+    "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",
+    # Our override grants stream credit only for data that the application has consumed.
+    "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
+    # Our override parses the peer's raw public key and checks that it is the key we dialled.
+    "Context._set_peer_certificate": "492eec334d44a975",
+    # Our override rejects a client that presents no public key.
+    "Context._server_handle_certificate": "bb479a368cd22382",
 }
 
-# Not overridden; each comment says what we rely on.
+# Source hashes of the aioquic methods that we do not override but whose behaviour we rely on.
 _RELIED_ON: dict[str, str] = {
-    "QuicConnection.__init__": "b54aada3bcf531ff",  # nothing keeps the loss recovery that we replace
-    "QuicConnection.close": "ca0f2991aa0c08af",  # sets the close event at once
-    "QuicConnection.handle_timer": "8c01e89622f48649",  # a timeout ends without a close frame
-    "QuicConnection._close_begin": "d8cdcfd4513906bf",  # DRAINING means that the peer closed
-    "QuicConnection._close_end": "7e32d95840a68634",  # TERMINATED keeps the close event
-    "QuicConnection._get_or_create_stream": "aee09c84cd0da114",  # enforces our stream limits
-    "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",  # confirms a client's handshake
-    "QuicConnection._handle_new_connection_id_frame": "8a802ee5e62d1e3f",  # reads the multipath form too
-    "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",  # reads the multipath form too
-    "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",  # works with our SentPacket and Pacer
-    "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",  # the highest offset becomes the final size
-    "QuicStreamSender.on_data_delivery": "3ee0450b885bb875",  # accepts joined ranges
-    "QuicStreamSender.reset_at": "82c73590b293294a",  # the buffer is not read after a reset
-    "QuicStreamSender.write": "47dd1468b27c0bb9",  # its offsets give the backlog
-    "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",  # needs only ``public_key``
-    "Context._client_handle_finished": "4b7a3ac83d777857",  # sends and proves our raw key
-    "Context.handle_message": "fb4709c0de95411a",  # needs only what ``end_handshake`` keeps
+    # We replace ``_loss`` after construction, so the constructor must keep no other reference to that object.
+    "QuicConnection.__init__": "b54aada3bcf531ff",
+    "QuicConnection.close": "ca0f2991aa0c08af",  # We rely on ``close`` setting ``_close_event`` immediately.
+    # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
+    "QuicConnection.handle_timer": "8c01e89622f48649",
+    # We rely on the state becoming DRAINING only if the peer closed the connection.
+    "QuicConnection._close_begin": "d8cdcfd4513906bf",
+    # We rely on ``_close_event`` staying set after the connection has terminated.
+    "QuicConnection._close_end": "7e32d95840a68634",
+    # We rely on this method to enforce our limits on the number of streams.
+    "QuicConnection._get_or_create_stream": "aee09c84cd0da114",
+    # We rely on this method to set ``_handshake_confirmed`` on a client.
+    "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",
+    # We reuse this method to parse the multipath frame PATH_NEW_CONNECTION_ID after its path id.
+    "QuicConnection._handle_new_connection_id_frame": "8a802ee5e62d1e3f",
+    # We reuse this method to parse the multipath frame PATH_RETIRE_CONNECTION_ID after its path id.
+    "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",
+    # This method must work with our SentPacket and Pacer classes in place of aioquic's own.
+    "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",
+    # We rely on this method storing the final size of a reset stream in ``highest_offset``.
+    "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",
+    # We rely on this method accepting a byte range that spans several STREAM frames.
+    "QuicStreamSender.on_data_delivery": "3ee0450b885bb875",
+    # We free the send buffer of a reset stream, so aioquic must not read the buffer afterwards.
+    "QuicStreamSender.reset_at": "82c73590b293294a",
+    # We compute a stream's unacknowledged bytes from the buffer offsets that this method maintains.
+    "QuicStreamSender.write": "47dd1468b27c0bb9",
+    # This method must call only ``public_key()`` on the peer's certificate, for which we pass a RawPublicKey.
+    "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",
+    # We rely on this method to send our raw public key as the client certificate, with a CertificateVerify.
+    "Context._client_handle_finished": "4b7a3ac83d777857",
+    # After the handshake, this method must use only the attributes that our ``end_handshake`` does not
+    # delete.
+    "Context.handle_message": "fb4709c0de95411a",
 }
 
-# Bypassed for frequent packets; each comment names the function of fast_*.py that must have the same effect.
+# Source hashes of the aioquic methods that fast_*.py reimplements for common packets. If a method changes,
+# our reimplementation must change to match.
 _BYPASSED: dict[str, str] = {
-    "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",  # _take_packets, _record
-    "QuicConnection.datagrams_to_send": "5990def33ef4e27d",  # datagrams_to_send
-    "QuicConnection.get_timer": "53338a53f5b2ccf2",  # get_timer
-    "QuicConnection._payload_received": "1acd0a264a3dc653",  # _take_others; overridden for PATH_ACK
-    "QuicConnection._write_application": "735954792c67a335",  # _streams_to_serve, _fly
-    "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",  # _ack
-    "QuicConnection._write_stream_frame": "52d99e48a22cad83",  # _cut
-    "QuicConnection._flush_builder": "3f1f91caf26a9486",  # _fly, _protect
-    "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",  # _on_ack_delivery
-    "QuicConnection._idle_timeout": "8549f45b09415b1a",  # _be_idle_from
-    "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",  # _settle
-    "QuicPacketRecovery.on_packet_sent": "1dc016017557856b",  # _seal
-    "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",  # _take_streams
-    "QuicStreamSender.get_frame": "884a0d822fbb6713",  # _cut
-    "QuicPacketBuilder._end_packet": "1f49216eadf001bc",  # _header_start, _seal
-    "RangeSet.add": "1459e75750baddaf",  # _record
-    "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",  # _take_packets
-    "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",  # _seal
-    "AEAD.decrypt": "bb10f62f2132efb0",  # _take_packets
-    "AEAD.encrypt": "dcd48e4cec215a20",  # _seal
-    "HeaderProtection.apply": "dfbedf5f0cb7f981",  # header_masks, _protect
-    "HeaderProtection.remove": "86c5aacd3c9c1024",  # header_masks, _take_packets
+    # Our fast path reimplements this method in ``_take_packets`` and ``_record``.
+    "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",
+    # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
+    "QuicConnection.datagrams_to_send": "5990def33ef4e27d",
+    # Our fast path reimplements this method in ``FastConnection.get_timer``.
+    "QuicConnection.get_timer": "53338a53f5b2ccf2",
+    # Our fast path reimplements this method in ``_take_others``; multipath.py also overrides it for PATH_ACK.
+    "QuicConnection._payload_received": "1acd0a264a3dc653",
+    # Our fast path reimplements this method in ``_streams_to_serve`` and ``_fly``.
+    "QuicConnection._write_application": "735954792c67a335",
+    # Our fast path reimplements this method in ``FastConnection._ack``.
+    "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",
+    # Our fast path reimplements this method in ``FastConnection._cut``.
+    "QuicConnection._write_stream_frame": "52d99e48a22cad83",
+    # Our fast path reimplements this method in ``_fly`` and ``_protect``.
+    "QuicConnection._flush_builder": "3f1f91caf26a9486",
+    # Our fast path reimplements this method in ``SentPacket._on_ack_delivery``.
+    "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",
+    # Our fast path caches the result of this method in ``_be_idle_from``.
+    "QuicConnection._idle_timeout": "8549f45b09415b1a",
+    # Our fast path reimplements part of this method in ``FastRecovery._settle``.
+    "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",
+    # Our fast path reimplements this method in ``FastConnection._seal``.
+    "QuicPacketRecovery.on_packet_sent": "1dc016017557856b",
+    # Our fast path reimplements this method in ``FastReceive._take_streams``.
+    "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",
+    # Our fast path reimplements this method in ``FastConnection._cut``.
+    "QuicStreamSender.get_frame": "884a0d822fbb6713",
+    # Our fast path reimplements this method in ``_header_start`` and ``_seal``.
+    "QuicPacketBuilder._end_packet": "1f49216eadf001bc",
+    # Our fast path reimplements part of this method in ``FastReceive._record``.
+    "RangeSet.add": "1459e75750baddaf",
+    # Our fast path reimplements this method in ``FastReceive._take_packets``.
+    "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",
+    # Our fast path reimplements this method in ``FastConnection._seal``.
+    "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",
+    # Our fast path reimplements this method in ``FastReceive._take_packets``.
+    "AEAD.decrypt": "bb10f62f2132efb0",
+    "AEAD.encrypt": "dcd48e4cec215a20",  # Our fast path reimplements this method in ``FastConnection._seal``.
+    # Our fast path reimplements this method in ``header_masks`` and ``_protect``.
+    "HeaderProtection.apply": "dfbedf5f0cb7f981",
+    # Our fast path reimplements this method in ``header_masks`` and ``_take_packets``.
+    "HeaderProtection.remove": "86c5aacd3c9c1024",
 }
 
 REVIEWED = _OVERRIDDEN | _RELIED_ON | _BYPASSED
@@ -96,17 +150,21 @@ _CLASSES: tuple[type, ...] = (
 
 
 def source_digest(name: str) -> str:
-    """Return 16 hex digits of the SHA-256 of ``Class.function``'s source; OSError in a frozen program."""
-    import inspect  # takes 10 ms, and only tests call this
+    """Return a truncated SHA-256 of the source of the aioquic method ``name`` (``Class.method``).
+
+    Raises OSError in the frozen executable, which contains no source code.
+    """
+    import inspect  # Imported here because the import takes 10 ms and only tests need it.
 
     class_name, function_name = name.split(".")
     owner = next(c for c in _CLASSES if c.__name__ == class_name)
-    function: Callable[..., Any] = getattr(owner, function_name)  # Any: aioquic's own signature, not ours
+    # Typed Any because the methods have different signatures.
+    function: Callable[..., Any] = getattr(owner, function_name)
     return hashlib.sha256(inspect.getsource(function).encode()).hexdigest()[:16]
 
 
 def changed_sources() -> list[str]:
-    """Return the functions whose source differs from the reviewed one; an empty list is good."""
+    """Return the names of the aioquic methods whose source no longer matches the recorded hash."""
     return [name for name, digest in REVIEWED.items() if source_digest(name) != digest]
 
 

@@ -7,9 +7,9 @@
     PATH_RESPONSE, padded --------------->
                                    <------     ACK: the move is complete
 
-From the PING to our PATH_RESPONSE the server sends no data, and it never returns to the old address by
-itself. So both are repeated until they are acknowledged, and we move back if that takes too long. The padding
-lets the server repeat its challenge: it may send three times the bytes that it has received at a new address.
+Between our PING and our PATH_RESPONSE the server sends no data, and it never falls back to the old path by
+itself. We therefore retransmit both frames until they are acknowledged, and migrate back after a timeout.
+Padding our packets raises the server's anti-amplification limit, so that it can retransmit its challenge.
 """
 
 from __future__ import annotations
@@ -26,11 +26,14 @@ from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 # Send times of the probes to one address, relative to the first; iroh uses the same schedule.
 PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)
 LISTEN_S = PROBES_AT_S[-1] + 1.0  # Responses are accepted until one second after the last probe.
-MAX_PROBED = 16  # addresses at once: 8 from records and 8 that the server announces
-# PATH_RESPONSEs repeated during a migration; several, so late probes cannot displace the real challenge.
+MAX_PROBED = 16  # Limit on addresses probed at once: 8 from discovery plus 8 that the server announces.
+# During a migration we keep answering this many of the server's latest PATH_CHALLENGEs. Answering only the
+# last would fail if a delayed NAT probe arrived after the challenge that validates the path.
 MAX_RESPONSES = 4
-REPEAT_S = 0.2  # Retransmission interval during a migration; sends at most 6 KB/s outside congestion control.
-# A migration times out after MOVE_S plus MOVE_RTTS round trips; iroh repeats a lost challenge within 1 s.
+# Retransmission interval during a migration. These packets bypass congestion control, but amount to 6 KB/s.
+REPEAT_S = 0.2
+# A migration times out after MOVE_S plus MOVE_RTTS round trips. That leaves iroh the 1 s that it needs to
+# retransmit a lost PATH_CHALLENGE.
 MOVE_S, MOVE_RTTS = 1.2, 4
 # An address is avoided for this long after a failed migration, as every failure stalls the connection.
 AVOID_S = 60.0
@@ -39,7 +42,7 @@ PING, PATH_CHALLENGE, PATH_RESPONSE = b"\x01", b"\x1a", b"\x1b"
 
 @dataclass(slots=True)
 class _Move:
-    """A move that the server has not acknowledged yet."""
+    """A path migration that the server has not acknowledged yet."""
 
     # The address to return to on failure; None if this migration is itself such a return.
     back: Address | None
@@ -50,10 +53,10 @@ class _Move:
 
 
 class Migration:
-    """Probes and moves of one connection. Call ``transmit`` at ``due``."""
+    """Path probing and migration for one connection. The caller must call ``transmit`` at time ``due``."""
 
     def __init__(self, quic: MultipathConnection, paths: DialPaths, address: Address, key: bytes) -> None:
-        """``address`` is the selected one of ``paths``; ``key`` is a secret for the challenges."""
+        """``address`` is the server's current address; ``key`` is the HMAC key for PATH_CHALLENGE data."""
         self.due = inf
         self._quic = quic
         self._paths = paths
@@ -62,12 +65,12 @@ class Migration:
         # Maps each address to the send times of its remaining probes.
         self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
-        self._is_invited = False  # the server was asked to probe us
+        self._is_invited = False  # True while we have asked the server to probe our addresses.
         self._move: _Move | None = None
         self._avoided: tuple[Address | None, float] = None, -inf
 
     def probe(self, addresses: Iterable[Address], now: float) -> None:
-        """Move to the first of the addresses that answers."""
+        """Schedule PATH_CHALLENGEs to ``addresses``; the connection migrates to the first that answers."""
         for address in addresses:
             if address != self._address and (address in self._probes or len(self._probes) < MAX_PROBED):
                 self._probes[address] = [now + after_s for after_s in PROBES_AT_S]
@@ -80,18 +83,21 @@ class Migration:
         self._listens_until = now + LISTEN_S
 
     def stop_probing(self) -> None:
-        """Send no further probe or address, and ignore the answers to earlier ones."""
+        """Cancel pending probes and hole punching requests, and ignore responses to probes already sent."""
         self._quic.reach_out(())
         self._probes.clear()
         self._is_invited = False
         self._listens_until = -inf
 
     def is_listening(self, now: float) -> bool:
-        """Return whether the server may write from any address: its NAT may map another port for us."""
+        """Return whether to accept packets from unknown addresses.
+
+        They are accepted during probing, because the server's NAT may use a port that we do not know.
+        """
         return now < self._listens_until
 
     def received(self, address: Address, now: float) -> None:
-        """React to the frames that have just arrived from ``address``."""
+        """Handle any PATH_CHALLENGE and PATH_RESPONSE frames that have just arrived from ``address``."""
         quic = self._quic
         response, quic.path_response = quic.path_response, None
         if address == self._address:
@@ -112,7 +118,7 @@ class Migration:
             self.due = now
 
     def transmit(self, now: float) -> list[Datagram]:
-        """Return the datagrams that are due, and set ``due``."""
+        """Return the probe and migration datagrams to send now, and store the next deadline in ``due``."""
         out = self._continue_move(now)
         for address, times in list(self._probes.items()):
             if now >= times[0]:
@@ -132,7 +138,7 @@ class Migration:
         if self._move and now >= self._move.ends_at:
             back, self._move = self._move.back, None
             if back:
-                # Never avoid a relay address: it may be the only path left.
+                # Block the failed address for a while, unless it is a relay, which may be our last resort.
                 if not is_mapped(self._address[0]):
                     self._avoided = self._address, now + AVOID_S
                 self._move_to(back, None, now)

@@ -1,7 +1,8 @@
-"""Frames of multipath QUIC and of n0's NAT traversal, for a client that keeps to path 0.
+"""Minimal client support for multipath QUIC and iroh's NAT traversal extension, using only path 0.
 
-An iroh node announces its addresses and opens its NAT only for a peer that offers both extensions. A server
-must not offer them with a single path: an iroh client would ask for a second one three times a second.
+An iroh node announces its addresses and punches holes only if its peer offers both extensions, so we offer
+them as a client. As a server we do not, because an iroh client would then request a second path, which we do
+not support, three times a second.
 """
 
 from __future__ import annotations
@@ -22,17 +23,17 @@ from kukuri_sidecar.wire.addr import SocketAddr
 if TYPE_CHECKING:
     from aioquic.quic.recovery import QuicPacketSpace
 
-MAX_ANNOUNCED = 32  # addresses that a server may announce, as iroh; further ones are ignored
-CHALLENGE_BYTES = 8  # RFC 9000 section 19.17
+MAX_ANNOUNCED = 32  # Limit on the addresses that we store from a server's announcements, as in iroh.
+CHALLENGE_BYTES = 8  # Length of the data in a PATH_CHALLENGE frame (RFC 9000 section 19.17).
 REACH_OUT_BYTES = 30  # Largest REACH_OUT frame: frame type, round number, IPv6 address and port.
 
-# Transport parameters and frame types, as in noq-proto 1.6.0.
+# These transport parameter ids and frame types match noq-proto 1.6.0, iroh's QUIC implementation.
 INITIAL_MAX_PATH_ID, NAT_TRAVERSAL = 0x3E, 0x3D7F91120401
 OFFER = bytes.fromhex("3e0100 c0003d7f9112040101") + bytes([MAX_ANNOUNCED])
 PATH_ACK, PATH_ACK_ECN = 0x3E, 0x3F
 PATH_NEW_CONNECTION_ID, PATH_RETIRE_CONNECTION_ID = 0x3E78, 0x3E79
 ADD_ADDRESS_V4, ADD_ADDRESS_V6, REACH_OUT_V4, REACH_OUT_V6, REMOVE_ADDRESS = range(0x3D7F90, 0x3D7F95)
-# Frames that mean nothing with a single path, and the number of varints in each.
+# Multipath frames that we skip because we use only one path, as frame type -> number of varint fields.
 IGNORED = {
     0x3E75: 2,  # PATH_ABANDON
     0x3E76: 2,  # PATH_STATUS_BACKUP
@@ -47,30 +48,34 @@ _ONE_RTT = frozenset([Epoch.ONE_RTT])
 
 
 class AddressAdded(QuicEvent):
-    """The server announced an address that was not in ``announced``."""
+    """Event: the server announced a new address of its own in an ADD_ADDRESS frame."""
 
 
 class MultipathConnection(BoundedConnection):
     """BoundedConnection that offers the multipath and NAT traversal extensions when it dials."""
 
-    is_iroh = False  # the peer offers NAT traversal and several paths, which no sidecar does
+    # True if the peer offers NAT traversal and more than one path. iroh does so, and this program does not.
+    is_iroh = False
     # The latest PATH_RESPONSE from an iroh server; ``Migration`` clears it after reading.
     path_response: bytes | None = None
     announced: dict[int, SocketAddr]  # The addresses that an iroh server announced, by sequence number.
     _is_multipath = False
-    _reach_out_limit = 0  # addresses that the server accepts in one round
+    _reach_out_limit = 0  # How many of our addresses the server accepts per hole punching round.
     _round = 0
     _reach_outs: tuple[SocketAddr, ...] = ()  # Our addresses that still have to be sent in REACH_OUT frames.
 
     def reach_out(self, addresses: Sequence[SocketAddr]) -> None:
-        """End the last round and ask the server to probe ``addresses``, if it has negotiated that."""
+        """Start a new hole punching round, in which REACH_OUT frames ask the server to probe ``addresses``.
+
+        Nothing is sent unless the server supports NAT traversal.
+        """
         self._round += 1
         self._reach_outs = ()
         for address in addresses[: self._reach_out_limit]:
             self._queue_reach_out(address)
 
     def take_challenges(self) -> list[bytes]:
-        """Return the PATH_CHALLENGEs that have arrived; aioquic no longer answers them."""
+        """Remove and return the received PATH_CHALLENGE payloads, so that aioquic does not answer them."""
         waiting = self._network_paths[0].remote_challenges
         taken = list(waiting)
         waiting.clear()
@@ -92,7 +97,8 @@ class MultipathConnection(BoundedConnection):
             packet_number=self._packet_number,
         )
         builder.start_packet(QuicPacketType.ONE_RTT, self._cryptos[Epoch.ONE_RTT])
-        buf = builder.start_frame(QuicFrameType.PADDING)  # the builder would pad every PATH_CHALLENGE
+        # Declare the frames as PADDING, because aioquic pads a packet to full size if it sees PATH_CHALLENGE.
+        buf = builder.start_frame(QuicFrameType.PADDING)
         buf.push_bytes(frames.ljust(builder.remaining_buffer_space, b"\0") if is_padded else frames)
         (datagram,), _ = builder.flush()
         self._space.largest_sent_packet = self._packet_number
@@ -114,7 +120,7 @@ class MultipathConnection(BoundedConnection):
             self._negotiate(max_addresses)
         return known
 
-    # aioquic would acknowledge a packet that holds only a PATH_ACK, so it gets the equivalent ACK.
+    # Rewrite a leading PATH_ACK frame as a plain ACK, because aioquic would treat PATH_ACK as ack-eliciting.
     def _payload_received(self, context: QuicReceiveContext, plain: bytes) -> tuple[bool, bool]:
         if self._is_multipath and context.epoch is Epoch.ONE_RTT and plain[:2] in _PLAIN_ACKS:
             plain = _PLAIN_ACKS[plain[:2]] + plain[2:]
@@ -134,13 +140,13 @@ class MultipathConnection(BoundedConnection):
             buf.push_uint16(address.port)
             self._reach_outs = self._reach_outs[1:]
 
-    # --- frames --------------------------------------------------------------------------------------------
+    # --- handlers of the extension frames -------------------------------------------------------------------
 
     def _negotiate(self, max_addresses: int) -> None:
         self._is_multipath = True
         self._reach_out_limit = max_addresses
         self.announced = {}
-        library: Any = self  # Any: its table of frame handlers is private
+        library: Any = self  # Typed Any so that we can extend aioquic's private table of frame handlers.
         table = library._QuicConnection__frame_handlers
         table |= dict.fromkeys(IGNORED, (_skip_frame, _ONE_RTT))
         of_a_path = (PATH_ACK, PATH_ACK_ECN, PATH_NEW_CONNECTION_ID, PATH_RETIRE_CONNECTION_ID)
@@ -187,7 +193,8 @@ class MultipathConnection(BoundedConnection):
 
     def _queue_reach_out(self, address: SocketAddr) -> None:
         self._reach_outs += (address,)
-        if not self._ping_pending:  # a pending PING makes fast_send.py leave the next flight to aioquic
+        # The fast send path cannot write REACH_OUT frames, so queue a PING to force aioquic's regular path.
+        if not self._ping_pending:
             self.send_ping(0)
 
 
@@ -197,7 +204,10 @@ def _skip_frame(_context: QuicReceiveContext, frame_type: int, buf: Buffer) -> N
 
 
 def _read_offer(parameters: bytes) -> tuple[int | None, int]:
-    """Return the peer's highest path id and its limit of addresses; None and 0 where absent or malformed."""
+    """Parse the peer's transport parameters into (maximum path id, NAT traversal address limit).
+
+    A missing or malformed path id yields (None, 0), and a missing or malformed address limit yields 0.
+    """
     buf, values = Buffer(data=parameters), {}
     while not buf.eof():
         name = buf.pull_uint_var()

@@ -1,10 +1,9 @@
 """Pacing: spreads a congestion window over a round trip, with bursts large enough for our timers.
 
-aioquic spreads a window over exactly one round trip and allows bursts of a quarter of it, 16 packets at most.
-Our timers fire once per millisecond at best (``MIN_TIMER_S`` in connection.py), and batched sends every 5 ms
-(send_batcher.py). So on a fast path the bursts were the limit: 6,000 packets/s on a half idle CPU. Also, the
-smoothed round-trip time stays too high for long after the handshake, which may take ten times as long as any
-later round trip.
+aioquic's pacer allows bursts of at most 16 packets. We send only every 1 to 5 ms, so that pacer capped
+throughput at 6,000 packets/s with the CPU half idle. It also uses the smoothed RTT, which stays inflated long
+after a slow handshake. This pacer allows larger bursts and caps the RTT at the congestion controller's
+estimate.
 """
 
 from __future__ import annotations
@@ -15,18 +14,21 @@ from aioquic.quic.congestion.base import QuicCongestionControl
 
 from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
-RATE_GAIN = 1.25  # RFC 9002 section 7.7: slightly faster than the window, so that the window stays the limit
-BURST_S = 0.010  # two intervals of batched sends; one burst may lengthen a bottleneck's queue by this much
+# Pace slightly faster than one window per RTT, so that the window can be fully used (RFC 9002 section 7.7).
+RATE_GAIN = 1.25
+# A burst may contain this many seconds' worth of packets, which covers two of our 5 ms send intervals.
+BURST_S = 0.010
 UNPACED = 1 << 20  # A packet allowance so large that only the congestion window limits sending.
-MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # aioquic's own limits
+MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets, the same as in aioquic.
 
 
 class Pacer:
-    """Token bucket of sending time. Has aioquic's interface, and also answers for a whole flight at once."""
+    """Token bucket that replaces aioquic's pacer and can grant many packets at once. Tokens are seconds."""
 
     def __init__(self, control: QuicCongestionControl, *, max_datagram_size: int) -> None:
         self.max_datagram_size = max_datagram_size
-        self.packet_time: float | None = None  # sending time that one packet costs
+        # Interval between packets at the current pacing rate, in seconds.
+        self.packet_time: float | None = None
         self.bucket_time = self.bucket_max = self._filled_at = 0.0
         self._model = control if isinstance(control, BandwidthModel) else None
 
@@ -44,7 +46,7 @@ class Pacer:
 
     def packets_now(self, now: float) -> int:
         """Return how many packets may be sent at once."""
-        if self.packet_time is None:  # before the first RTT sample
+        if self.packet_time is None:  # There is no pacing until the first RTT sample.
             return UNPACED
         if now > self._filled_at:
             self.bucket_time = min(self.bucket_max, self.bucket_time + (now - self._filled_at))

@@ -1,10 +1,11 @@
-"""Record of recent packet numbers, one bit each. aioquic's takes up to 16 KiB per connection."""
+"""Bitmap of received packet numbers for duplicate detection; aioquic's version takes up to 16 KiB."""
 
 from __future__ import annotations
 
 from aioquic.quic.recovery import MAX_ACK_RANGES
 
-WINDOW = 2 * MAX_ACK_RANGES  # as aioquic: older packets count as received
+# How many recent packet numbers are tracked. Older packets are treated as duplicates, as in aioquic.
+WINDOW = 2 * MAX_ACK_RANGES
 _ALL = (1 << WINDOW) - 1
 
 
@@ -18,11 +19,11 @@ class PacketWindow:
         self._bits = 0  # Bit n is set if packet number ``_newest - n`` was received.
 
     def add(self, packet_number: int) -> None:
-        """Add one packet number."""
+        """Mark one packet number as received."""
         self.add_run(packet_number, packet_number + 1)
 
     def add_run(self, begin: int, end: int) -> None:
-        """Add the packet numbers ``begin`` to ``end - 1``, at least one."""
+        """Mark the packet numbers ``begin`` to ``end - 1`` as received. The range must not be empty."""
         ahead = end - 1 - self._newest
         if ahead > 0:
             self._newest = end - 1

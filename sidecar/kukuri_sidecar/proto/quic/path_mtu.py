@@ -1,16 +1,16 @@
 """Path MTU discovery: finds the largest datagram that a path carries (RFC 9000 section 14.3, RFC 8899).
 
-Every size is probed once: after the first failure the operating system may have learned the path's limit and
-fragment our datagrams, which would look like success.
+A failed probe is never repeated. The operating system may have learned the path MTU from the failure and
+would fragment a second probe, which would then wrongly succeed.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-# Common links carry 1,500, 1,420 (WireGuard) and 1,300 bytes, of which IPv6 and UDP take 48.
+# These are the common MTUs 1,500, 1,420 (WireGuard) and 1,300, minus 48 bytes of IPv6 and UDP headers.
 PROBE_SIZES = (1_452, 1_372, 1_252)
-BLACK_HOLE_PROBES = 2  # after this many probe timeouts in a row, the larger size is taken for the cause
+BLACK_HOLE_PROBES = 2  # After this many consecutive PTOs we assume that the path drops large datagrams.
 
 
 class PathMtu:
@@ -32,7 +32,7 @@ class PathMtu:
         return self._sizes.pop(0)
 
     def probed(self, size: int, *, arrived: bool) -> None:
-        """Handle the result of a probe; it is ignored after a ``doubt``."""
+        """Adopt ``size`` if its probe arrived, unless ``doubt`` has cancelled MTU discovery meanwhile."""
         if not self._is_waiting:
             return
         self._is_waiting = False
@@ -41,7 +41,7 @@ class PathMtu:
             self._sizes.clear()
 
     def doubt(self) -> None:
-        """Return to the base size for good: the path has changed or drops larger datagrams."""
+        """Fall back to the base size and stop probing, after a path change or a suspected MTU black hole."""
         self.size = self.base
         self._sizes.clear()
         self._is_waiting = False

@@ -1,8 +1,8 @@
-"""Destination addresses of one dial: every candidate at first, then the one that completed the handshake.
+"""Sends a handshake to all candidate addresses of a peer, then keeps the address that completes it.
 
-aioquic knows a single path and drops server packets from any address that it did not dial. So it gets one
-virtual address, which this class maps to the real ones, as iroh's socket layer does for its QUIC stack. An
-iroh server answers the first copy of an Initial and ignores the others.
+An aioquic client drops packets from any address but the one it dialled. We therefore give aioquic a single
+placeholder address and translate it to the real addresses here, as iroh does. Duplicate Initials are
+harmless, because an iroh server answers only the first copy.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ Address = tuple[str, int]
 Datagram = tuple[bytes, Address]
 
 VIRTUAL: Address = ("virtual", 0)
-MAX_TRIALS = 8  # alternative addresses that are probed at once, with a ping of 40 bytes each
+MAX_TRIALS = 8  # Limit on the alternative addresses that are pinged at once; each ping takes 40 bytes.
 
 
 class DialPaths:
@@ -28,13 +28,13 @@ class DialPaths:
         self.candidates: list[Address] = []
         self.tried: list[Address] = []
         self.selected: Address | None = None
-        self.is_open = False  # the peer probes us too, and may arrive from an address that we do not know
+        self.is_open = False  # True during hole punching, when packets from any address are accepted.
         self.add(candidates)
 
     def add(self, candidates: Iterable[Address]) -> list[Datagram]:
-        """Add new candidates; return copies of the last flight for them.
+        """Add candidate addresses, and return copies of the latest handshake datagrams to send to them.
 
-        Known and failed ones are skipped.
+        Addresses that this dial has already tried are skipped.
         """
         if self.selected is not None:
             return []
@@ -55,9 +55,10 @@ class DialPaths:
         return known or self.is_open
 
     def try_out(self, addresses: Iterable[Address], *, is_open: bool = False) -> None:
-        """Probe for a better path than the selected one: each address gets a ping.
+        """Schedule a ping to each of ``addresses``, to find an alternative to the current path.
 
-        ``is_open``: the peer probes us as well, perhaps through a NAT that maps another port for us.
+        With ``is_open``, packets from any address are accepted, because during hole punching the peer's NAT
+        may use a port that we do not know.
         """
         others = [address for address in dict.fromkeys(addresses) if address != self.selected]
         self._trials = dict.fromkeys(others[:MAX_TRIALS], False)
@@ -72,7 +73,10 @@ class DialPaths:
         return fresh
 
     def move(self, address: Address) -> bool:
-        """Switch to ``address``, where the peer has answered, if we probe it; return whether we switched."""
+        """Switch to ``address``, from which the peer has just sent a packet; return whether we switched.
+
+        We switch only to an address that is being probed or, during hole punching, to an unknown address.
+        """
         is_new = self.is_open and address != self.selected and address not in self.candidates
         if not is_new and address not in self._trials:
             return False
@@ -82,14 +86,14 @@ class DialPaths:
     def select(self, address: Address) -> None:
         """Send to ``address`` from now on."""
         if self.selected is not None and self.selected not in self.candidates:
-            self.candidates.append(self.selected)  # late packets may still come from there
+            self.candidates.append(self.selected)  # Keep accepting late packets from the old address.
             del self.candidates[: -self._bound]
         self.selected = address
         self._trials.clear()
         self.is_open = False
 
     def route(self, flight: Sequence[tuple[bytes, Address]]) -> list[Datagram]:
-        """Return the datagrams of ``flight`` with their real destinations."""
+        """Address each datagram to the selected path, or to every candidate if none is selected yet."""
         if self.selected is not None:
             selected = self.selected
             return [(data, selected) for data, _ in flight]

@@ -5,9 +5,9 @@
       answered(n) <---------- relay ---------------- Answer(n)
       Ping ------------------------------------------>             its NAT already lets us in
 
-A NAT lets in packets from an address that was written to from the same port. A peer whose NAT maps another
-port for each destination can only meet peers whose NAT lets everything in, or that have none. Sans-IO: one
-object per connection, which neither sends packets nor judges addresses.
+A NAT admits packets from an address once a packet has gone out to that address, so both peers send pings. A
+peer behind a symmetric NAT can reach only peers with a full-cone NAT or no NAT. This module only decides when
+to send what: the caller validates the addresses and sends the packets.
 """
 
 from __future__ import annotations
@@ -21,23 +21,28 @@ from msgspec import Struct
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
 
-PINGS_AT_S = (0.0, 0.1, 0.3)  # repeated, because a ping may get lost or arrive before the other NAT is ready
+# Send times of the pings. There are several because a ping may be lost or reach the peer's NAT too early.
+PINGS_AT_S = (0.0, 0.1, 0.3)
 ASK_AGAIN_S = 0.5  # An address request is repeated if it is not answered within this time.
 MAX_ASKS = 3
-MAX_UNANSWERED = 3  # attempts before we take the peer for a plain iroh node, which never answers
+# After this many unanswered attempts we assume that the peer does not support our hole punching protocol.
+MAX_UNANSWERED = 3
 MAX_NUMBER = 0xFFFF
-ASKED_PER_S, ASKED_BURST = 0.5, 4  # limits how often a peer can make us ping
+ASKED_PER_S, ASKED_BURST = 0.5, 4  # Rate limit on the peer's hole punching requests, as each causes pings.
 
 
 class SendAddresses(Struct, frozen=True):
-    """Effect: tell the peer our addresses over the existing connection."""
+    """Tells the caller to send our addresses to the peer over the existing connection."""
 
     number: int
     is_answer: bool
 
 
 class PunchPing(Struct, frozen=True):
-    """Effect: ping these addresses, and accept the peer from any other, as it may not know its own."""
+    """Tells the caller to ping the peer at ``addresses``.
+
+    The caller must accept replies from any address, because the peer may not know its own public address.
+    """
 
     addresses: tuple[SocketAddr, ...]
 
@@ -46,9 +51,9 @@ Step: TypeAlias = SendAddresses | PunchPing
 
 
 class Punching:
-    """All hole punching attempts of one connection.
+    """State machine for hole punching on one connection.
 
-    The caller must take the returned steps at once, in order.
+    Its methods return actions (``Step``), which the caller must perform immediately and in order.
     """
 
     __slots__ = (
@@ -64,7 +69,7 @@ class Punching:
     )
 
     def __init__(self) -> None:
-        self.is_mutual = False  # the peer supports hole punching
+        self.is_mutual = False  # True once the peer has shown that it supports hole punching.
         self._asked = TokenBucket(ASKED_PER_S, ASKED_BURST)
         self._number = 0
         self._asks = self._pings = 0
@@ -73,7 +78,7 @@ class Punching:
         self._addresses: tuple[SocketAddr, ...] = ()
 
     def begin(self, now: float) -> list[Step]:
-        """Ask the peer for its addresses; return no steps if it never answers such requests."""
+        """Start hole punching by requesting the peer's addresses, unless too many attempts got no reply."""
         if self._unanswered >= MAX_UNANSWERED:
             return []
         self._unanswered += 1
@@ -83,20 +88,20 @@ class Punching:
         return self._ask(now)
 
     def may_be_asked(self, now: float) -> bool:
-        """Count a request of the peer; return whether the rate limit allows it."""
+        """Apply the rate limit to a hole punching request from the peer; return False if it is exceeded."""
         return self._asked.take(now)
 
     def asked(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
-        """Handle a request of the peer, which is at ``addresses``: send it ours and start pinging."""
+        """Handle a hole punching request: reply with our addresses and ping the peer's ``addresses``."""
         self.is_mutual = True
         answer = SendAddresses(number, is_answer=True)
-        if number == self._number:  # a repeated request: our answer was lost
+        if number == self._number:  # The request is a retransmission, so only repeat the answer.
             return [answer]
         self._number = number
         return [answer, *self._begin_pings(addresses, now)]
 
     def answered(self, number: int, addresses: Sequence[SocketAddr], now: float) -> list[Step]:
-        """Handle the answer of the peer, which is at ``addresses`` and already pings ours."""
+        """Handle the reply to our hole punching request by starting to ping the peer's ``addresses``."""
         if number != self._number or self._ask_at == inf:
             return []
         self.is_mutual = True
@@ -109,7 +114,7 @@ class Punching:
         return min(self._ask_at, self._ping_at)
 
     def on_deadline(self, now: float) -> list[Step]:
-        """Return the steps that are due by ``now``."""
+        """Return the request retransmissions and pings that are due by ``now``."""
         steps = self._ask(now) if now >= self._ask_at else []
         return steps + (self._ping(now) if now >= self._ping_at else [])
 

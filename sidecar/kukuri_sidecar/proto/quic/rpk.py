@@ -1,9 +1,9 @@
-"""Raw public keys in TLS 1.3 (RFC 7250), both ways, Ed25519 only, on aioquic's TLS engine.
+"""Mutual TLS 1.3 authentication with raw Ed25519 public keys (RFC 7250), on aioquic's TLS engine.
 
-An endpoint's "certificate" is the 44-byte SubjectPublicKeyInfo of its Ed25519 key. Extensions 19 and 20
-negotiate this type for both sides, as iroh requires. aioquic supports X.509 only, but all it uses is
-``public_bytes`` of our certificate and ``public_key`` of the peer's, so a small object replaces both. Path
-validation is off because the key itself is the identity. Anything unexpected ends the handshake.
+Each side sends the 44-byte SubjectPublicKeyInfo of its key instead of a certificate, as iroh requires.
+aioquic supports only X.509, but it calls just ``public_bytes`` and ``public_key`` on a certificate, so
+``RawPublicKey`` can stand in for one. Certificate chain validation is off, because the key itself is the
+peer's identity. Any other kind of certificate aborts the handshake.
 """
 
 from __future__ import annotations
@@ -24,17 +24,18 @@ if TYPE_CHECKING:
 
 EXT_CLIENT_CERTIFICATE_TYPE = 19
 EXT_SERVER_CERTIFICATE_TYPE = 20
-RAW_PUBLIC_KEY = 2  # RFC 7250 section 7, certificate type
-SPKI_PREFIX = bytes.fromhex(
-    "302a300506032b6570032100"
-)  # RFC 8410: SEQUENCE { Ed25519 }, BIT STRING of 32 bytes
+RAW_PUBLIC_KEY = 2  # The TLS certificate type for raw public keys (RFC 7250 section 7).
+# The DER bytes that precede the 32-byte key in an Ed25519 SubjectPublicKeyInfo (RFC 8410).
+SPKI_PREFIX = bytes.fromhex("302a300506032b6570032100")
 SPKI_BYTES = len(SPKI_PREFIX) + 32
-VERIFY_NONE = 0  # ssl.CERT_NONE; the import rules forbid ``ssl`` in this layer
-MAX_DATAGRAM_FRAME_BYTES = 65_535  # as iroh announces; we drop frames that are longer than ``MAX_NOTE_BYTES``
+VERIFY_NONE = 0  # This is the value of ssl.CERT_NONE; this I/O-free layer may not import ``ssl``.
+# We advertise the same max_datagram_frame_size as iroh. Our own DATAGRAM frames are small, so connection.py
+# discards received payloads above ``MAX_NOTE_BYTES``.
+MAX_DATAGRAM_FRAME_BYTES = 65_535
 
 
 class _CertificateRequired(tls.Alert):
-    """The client sent an empty Certificate; iroh answers with the same alert (0x174)."""
+    """TLS alert for a client that presents no key. iroh sends the same alert (QUIC error 0x174)."""
 
     description = tls.AlertDescription.certificate_required
 
@@ -50,10 +51,9 @@ class RawPublicKey:
 
     @classmethod
     def from_spki(cls, der: bytes) -> RawPublicKey:
-        """Parse the only allowed encoding; raise a TLS alert for anything else.
+        """Parse a DER-encoded Ed25519 SubjectPublicKeyInfo; raise a TLS alert for anything else.
 
-        Low-order points are refused too, because anyone can forge signatures for them (iroh:
-        ``verify_strict``).
+        Low-order points are rejected, as in iroh, because anyone can forge signatures for such keys.
         """
         if len(der) != SPKI_BYTES or not der.startswith(SPKI_PREFIX):
             raise tls.AlertUnsupportedCertificate("not an Ed25519 SubjectPublicKeyInfo")
@@ -73,7 +73,8 @@ class RawPublicKey:
 
 _LASTING = (
     *("state", "alpn_negotiated", "found_peer", "_peer_certificate"),
-    *("_receive_buffer", "new_session_ticket_cb"),  # needed by tls.Context.handle_message
+    # aioquic reads these two attributes when a session ticket arrives after the handshake.
+    *("_receive_buffer", "new_session_ticket_cb"),
 )
 
 
@@ -83,7 +84,10 @@ class RawKeyContext(tls.Context):
     def __init__(
         self, settings: QuicConfiguration, replaced: tls.Context, expected_peer: EndpointId | None
     ) -> None:
-        """Take over from the unused context that QuicConnection built. A server has no ``expected_peer``."""
+        """Create a context with the callbacks and extensions of ``replaced``, aioquic's default context.
+
+        ``expected_peer`` is the id that the peer must prove; None accepts any id.
+        """
         super().__init__(
             is_client=settings.is_client,
             alpn_protocols=settings.alpn_protocols,
@@ -93,17 +97,20 @@ class RawKeyContext(tls.Context):
         )
         self.certificate = settings.certificate
         self.certificate_private_key = settings.private_key
-        self.alpn_cb = self._require_raw_keys  # called once the peer's extensions are known
+        # Check the certificate types in the ALPN callback, which runs once the peer's extensions are parsed.
+        self.alpn_cb = self._require_raw_keys
         self.received_extensions_cb = replaced.received_extensions_cb
         self.update_traffic_key_cb = replaced.update_traffic_key_cb
-        self.found_peer: EndpointId | None = None  # presented but not yet proven; for error messages
+        # The id that the peer claimed. It may be unverified, so use it only in error messages.
+        self.found_peer: EndpointId | None = None
         self._expected_peer = expected_peer
         self._signature_algorithms = [tls.SignatureAlgorithm.ED25519]
         self._supported_groups = [tls.Group.X25519]
         if settings.is_client:
-            types = bytes([1, RAW_PUBLIC_KEY])  # ClientHello: a list of types, RFC 7250 section 3
+            # A client offers a length-prefixed list of certificate types (RFC 7250 section 3).
+            types = bytes([1, RAW_PUBLIC_KEY])
         else:
-            types = bytes([RAW_PUBLIC_KEY])  # EncryptedExtensions: the chosen one
+            types = bytes([RAW_PUBLIC_KEY])  # A server sends only the certificate type that it has chosen.
             self._request_client_certificate = True
         self.handshake_extensions = [
             *replaced.handshake_extensions,
@@ -112,7 +119,7 @@ class RawKeyContext(tls.Context):
         ]
 
     def end_handshake(self) -> None:
-        """Free everything but the peer's identity and what it takes to read late session tickets."""
+        """Free the TLS state, except for the peer's identity and what is needed to parse session tickets."""
         self.__dict__ = {name: vars(self)[name] for name in _LASTING}
 
     @property
@@ -123,7 +130,7 @@ class RawKeyContext(tls.Context):
         return certificate.endpoint_id if done and isinstance(certificate, RawPublicKey) else None
 
     def _require_raw_keys(self, _alpn: str) -> None:
-        """Raise an alert unless the peer's hello offers raw keys both ways."""
+        """Raise a TLS alert unless the peer agrees to raw public keys for both client and server."""
         seen = dict(self.received_extensions or [])
         for extension in (EXT_CLIENT_CERTIFICATE_TYPE, EXT_SERVER_CERTIFICATE_TYPE):
             value = seen.get(extension, b"")
@@ -134,9 +141,10 @@ class RawKeyContext(tls.Context):
             if not speaks:
                 raise tls.AlertUnsupportedCertificate("peer does not use raw public keys")
 
-    # Overrides aioquic's method, which parses X.509.
+    # Parse the peer's certificate as a raw public key; aioquic's version of this method expects X.509.
     def _set_peer_certificate(self, certificate: tls.Certificate) -> None:
-        if self._is_client and self._certificate_request is None:  # the server would not learn our id
+        # Require mutual authentication: without a CertificateRequest the server would never learn our id.
+        if self._is_client and self._certificate_request is None:
             raise tls.AlertUnexpectedMessage("server did not ask for our raw public key")
         if len(certificate.certificates) != 1:
             raise tls.AlertBadCertificate("exactly one raw public key expected")
@@ -147,7 +155,7 @@ class RawKeyContext(tls.Context):
         # The cast is needed because aioquic expects an x509.Certificate here.
         self._peer_certificate = cast("Any", peer)
 
-    # Overrides aioquic's method, which continues without client authentication if the list is empty.
+    # Reject an empty client Certificate message, which aioquic would accept as an anonymous client.
     def _server_handle_certificate(self, input_buf: Buffer) -> None:
         super()._server_handle_certificate(input_buf)
         if self._peer_certificate is None:
@@ -159,7 +167,8 @@ def configuration(
 ) -> QuicConfiguration:
     """Return aioquic's configuration for this endpoint: version 1 only, no SNI, no tickets, no 0-RTT.
 
-    Version 2 must stay disabled: on an upgrade aioquic rebuilds ``handshake_extensions`` and would drop ours.
+    QUIC version 2 must stay disabled: when switching versions, aioquic rebuilds its list of TLS extensions
+    and would drop the raw public key extensions.
     """
     return QuicConfiguration(
         is_client=is_client,
@@ -168,9 +177,10 @@ def configuration(
         private_key=Ed25519PrivateKey.from_private_bytes(secret.seed),
         verify_mode=VERIFY_NONE,
         server_name=None,
-        migrate_to_preferred_address=False,  # paths.py chooses the address
+        # Ignore the server's preferred_address, because DialPaths decides where packets are sent.
+        migrate_to_preferred_address=False,
         supported_versions=[QuicProtocolVersion.VERSION_1],
-        # AES-128 first: its hash and key schedule are cheaper; encrypting packets costs the same.
+        # Prefer AES-128, whose handshake hash and key schedule take less CPU time than those of AES-256.
         cipher_suites=[
             tls.CipherSuite.TLS_AES_128_GCM_SHA256,
             tls.CipherSuite.TLS_AES_256_GCM_SHA384,

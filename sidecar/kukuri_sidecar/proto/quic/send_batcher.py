@@ -1,21 +1,22 @@
-"""Batching of sends: an endpoint that keeps sending to many peers does so every few milliseconds.
+"""Limits a busy endpoint to one transmit every few milliseconds, to save CPU time.
 
-Transmitting to five neighbors takes 250 us, whether for one message or ten. So messages that follow soon
-after a transmit are collected. A single message is never delayed, nor are messages to few peers.
+Transmitting to five peers takes 250 us, whether for one message or ten, so collecting messages pays off.
+Batching starts only after two transmits to several peers in quick succession, so an isolated message is never
+delayed.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-# Time between batches; timers round it up to 5 ms. With 4 ms a hub node used a sixth more CPU time.
+# Time between batches, which timers round up to 5 ms. At 4 ms, a busy node used a sixth more CPU time.
 BATCH_INTERVAL_S = 0.0045
 # Batching is worth its delay only if a transmit serves at least this many connections.
 MIN_BATCHED_CONNECTIONS = 3
 
 
 class SendBatcher:
-    """Decides when an endpoint sends next: at ``at`` while ``is_on``, otherwise at once."""
+    """Decides when to batch sends. While ``is_on`` is true, the endpoint delays sending until time ``at``."""
 
     __slots__ = ("_crowded_at", "at", "is_on")
 
@@ -34,6 +35,9 @@ class SendBatcher:
         return begins
 
     def go_on(self, now: float) -> bool:
-        """Return, after the transmit that began at ``now``, whether batching continues."""
+        """Schedule the next batch, and return whether batching continues.
+
+        Batching continues only if the transmit at ``now`` served at least ``MIN_BATCHED_CONNECTIONS``.
+        """
         self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
         return self.is_on
