@@ -51,7 +51,7 @@ RawDatagram = tuple[bytes, tuple[str, int]]
 
 
 class Dht:
-    """Our Mainline DHT node, active while ``run`` is running. It can be restarted, and is not thread-safe."""
+    """Our node in the Mainline DHT. It is active during ``run``, can be restarted and is not thread-safe."""
 
     def __init__(
         self,
@@ -98,9 +98,9 @@ class Dht:
                 self._leave()
 
     def rebind(self, bound: Sequence[SocketAddr]) -> bool:
-        """Rejoin the DHT from the ``bound`` sockets, keeping known nodes; leave it if ``bound`` is empty.
+        """Rejoin the DHT on the ``bound`` sockets, or leave the DHT if ``bound`` is empty.
 
-        Returns whether the sockets changed. If they did, running lookups were cancelled.
+        Returns whether the sockets changed. A change cancels running lookups but keeps the known nodes.
         """
         if bound == self._bound:
             return False
@@ -174,17 +174,17 @@ class Dht:
             self._feed(is_v6, InterfacesChanged())
 
     def look_around(self) -> None:
-        """Query a few nodes to see whether they answer."""
+        """Ping a few DHT nodes to test whether our UDP datagrams get through."""
         for is_v6 in self._cores:
             self._feed(is_v6, ProbeConnectivity())
 
     @property
     def silent_hosts(self) -> set[str]:
-        """A sample of the hosts whose queries have timed out since the last response from any DHT node."""
+        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
         return {host for core in self._cores.values() for host in core.silent_hosts}
 
     def status(self) -> dict[bool, DhtStatus]:
-        """Return counters and usage of limits per address family; the key is True for IPv6."""
+        """Return the status of our IPv4 DHT node (key False) and of our IPv6 DHT node (key True)."""
         now = anyio.current_time()
         return {is_v6: core.status(now) for is_v6, core in self._cores.items()}
 
@@ -217,11 +217,11 @@ class Dht:
 
     @property
     def has_contacts(self) -> bool:
-        """Return whether any node or bootstrap host is known."""
+        """Whether we have a bootstrap host or a saved node through which to join the DHT."""
         return bool(self._hosts) or any(saved.nodes for saved in self._saved.values())
 
     def saved(self) -> dict[bool, SavedNode]:
-        """Return our node id and known nodes per address family (key: True for IPv6), for a restart."""
+        """Return our node id and known nodes for a restart, for IPv4 (key False) and IPv6 (key True)."""
         if not self._cores:
             return dict(self._saved)
         now = anyio.current_time()
@@ -246,7 +246,7 @@ class Dht:
 
     @property
     def hosts(self) -> tuple[HostPort, ...]:
-        """The bootstrap hosts that our sockets can reach; none while the service is off."""
+        """The bootstrap hosts that our sockets can reach; empty while the DHT is off."""
         return self._hosts if self._cores else ()
 
     def _join(self) -> None:
@@ -312,7 +312,7 @@ class Dht:
                 case OtherFamilyHeard(addrs) if (not is_v6) in self._cores:
                     self._feed(not is_v6, AddNodes(addrs))
                 case _:
-                    # The remaining effects need no action: mode and node id are read through ``status``.
+                    # Other effects need no action. Callers read changes of mode and node id from ``status``.
                     pass
         if out:
             self._send(out)
@@ -342,7 +342,8 @@ def _reachable(bootstrap: Sequence[str], bound: Sequence[SocketAddr]) -> tuple[H
     is_local = all(ipaddress.ip_address(address.host).is_loopback for address in bound)
     hosts = []
     for text in bootstrap:
-        with suppress(DecodeError):  # cannot happen: the configuration was validated
+        # Parsing is not expected to fail, because the configuration has already been validated.
+        with suppress(DecodeError):
             hosts.append(HostPort.parse(text))
     return tuple(host for host in hosts if not is_local or _is_loopback(host))
 

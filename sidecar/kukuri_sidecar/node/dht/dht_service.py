@@ -47,12 +47,12 @@ class DhtService(Service):
             self._context.network_changed(NetworkChange.DHT_RESTARTED)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Refresh the routing tables and our public address."""
+        """Refresh the DHT's routing tables and public address on a new network, or when UDP works again."""
         if change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED):
             self.dht.network_changed()
 
     def fill(self) -> Fill:
-        """Return the usage of the DHT's limits."""
+        """Return a dict from the name of each DHT resource limit to (current usage, limit)."""
         return self.dht.fill()
 
     def observable(self) -> Sequence[str]:

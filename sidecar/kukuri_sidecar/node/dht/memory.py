@@ -56,27 +56,36 @@ class _DhtFile(Struct):
 
 
 class DhtMemory:
-    """The file of saved nodes. ``nodes`` and ``save_nodes`` block on the disk: call them in a thread."""
+    """Loads and saves the file that keeps known DHT nodes across restarts.
 
-    is_on = True  # set to False to disable saving
+    The methods ``nodes`` and ``save_nodes`` do blocking file I/O, so call them in a thread.
+    """
+
+    is_on = True  # While this is False, ``save`` writes nothing to disk.
 
     def __init__(self, memory: StateFiles, bootstrap: Sequence[str]) -> None:
         self._memory = memory
         self.moved(bootstrap)
 
     def moved(self, bootstrap: Sequence[str]) -> None:
-        """Set the bootstrap list. The next save overwrites nodes that were saved with a different list."""
+        """Set the bootstrap list, which identifies the DHT network whose nodes are loaded and saved."""
         self._bootstrap = sorted(set(bootstrap))
 
     def nodes(self) -> dict[bool, SavedNode]:
-        """Load the saved nodes per address family (key: True for IPv6), unless the bootstrap list changed."""
+        """Load the saved DHT nodes for IPv4 (key False) and IPv6 (key True).
+
+        Returns an empty dict if the file is missing or was saved with a different bootstrap list.
+        """
         file = self._memory.load(DHT_FILE, _DhtFile)
         if file is None or file.bootstrap != self._bootstrap:
             return {}
         return {family.is_ipv6: _saved(family) for family in file.families}
 
     def save_nodes(self, saved: Saved) -> None:
-        """Write ``saved`` to disk, but keep the old file if ``saved`` has no nodes. Raises StorageError."""
+        """Write the DHT nodes to disk, raising StorageError on failure.
+
+        If ``saved`` contains no nodes, the previous file is kept.
+        """
         if not any(one.nodes for one in saved.values()):
             return
         families = [
@@ -94,7 +103,7 @@ class DhtMemory:
             await self.save(read)
 
     async def save(self, read: Callable[[], Saved]) -> None:
-        """Save now. An error of the disk is logged, not raised."""
+        """Save the DHT nodes that ``read`` returns. Disk errors are logged instead of raised."""
         if not self.is_on:
             return
         # Take the snapshot on the event loop, where the routing table cannot change while it is read.

@@ -18,19 +18,23 @@ from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MAX_PROVIDERS = 8  # kept small, because each request goes to every provider that handles its kind
-# Maximum number of pending requests over all providers; 64 topics and 8 dials may send requests at once.
+# Few providers may register, because every request is sent to all providers that support it.
+MAX_PROVIDERS = 8
+# Maximum number of pending requests over all providers. It leaves room for 64 topics and 8 dials that query
+# providers at the same time.
 MAX_QUESTIONS = 256
-MAX_ITEMS = 64  # maximum number of peers in one response; equals the bootstrap limit of `topic.join`
+# A provider's response may list at most this many peers, as many as ``topic.join`` accepts for bootstrap.
+MAX_ITEMS = 64
 MAX_ANSWERS = 64  # maximum number of partial responses to one request
-PATIENCE_S = 10.0  # timeout of a request to a provider; equals the default of `discovery.resolve`
+# A request to a provider times out after this long, which is also the default of ``discovery.resolve``.
+PATIENCE_S = 10.0
 
 Ask = Callable[[ProviderRequestEvent], bool]
 """Sends a request to a provider without blocking; returns False if the provider is not listening."""
 
 
 class ProviderAnswer(Struct, frozen=True):
-    """One answer of a provider, or its failure. More answers may follow unless ``is_last``."""
+    """A provider's response to a request: peers or an error. ``is_last`` marks the final response."""
 
     provider: str
     items: tuple[PeerHint, ...] = ()
@@ -64,8 +68,8 @@ class _Question:
 class ProviderRegistry(Service):
     """The registered providers and the pending requests to them. Use it only from the event loop.
 
-    When a provider is added, removed or changes its kinds, ``on_change`` is called and ``next_change`` is
-    set.
+    Whenever a provider is added, replaced or removed, the ``on_change`` signal fires and the ``next_change``
+    event is set.
     """
 
     def __init__(self) -> None:
@@ -80,7 +84,7 @@ class ProviderRegistry(Service):
         return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bounds: name -> (used, limit)."""
+        """Return a dict from the name of each resource limit to (current usage, limit)."""
         answers = max((question.answers for question in self._questions.values()), default=0)
         return {
             "providers": (len(self._providers), MAX_PROVIDERS),
@@ -113,7 +117,7 @@ class ProviderRegistry(Service):
         return tuple(owed) if is_successor else None
 
     def adopt(self, other: ProviderRegistry) -> None:
-        """Copy the providers of ``other`` and continue its request ids; do not copy its pending requests."""
+        """Copy the providers and the request id counter from ``other``, but not its pending requests."""
         self._providers |= other._providers
         self._last_id = other._last_id
         self._has_changed()

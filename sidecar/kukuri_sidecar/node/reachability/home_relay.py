@@ -36,7 +36,7 @@ class HomeRelay(Service):
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
-        """Choose among the configured relays from now on; an empty list means no home relay."""
+        """Select the home relay again if the configured relay list has changed. The list may be empty."""
         if (urls := home_relays(config)) != self._urls:
             self._urls = urls
             self.choose_anew()
@@ -57,12 +57,15 @@ class HomeRelay(Service):
         news.set()
 
     def facts(self) -> RelayFacts:
-        """Return, for the health check, the home relay and the numbers of configured and failing relays."""
+        """Return the health check's input: the home relay and how many relays are configured and failing."""
         failing = sum(self._paths.is_failing(url) for url in self._urls)
         return RelayFacts(self.url, len(self._urls), failing)
 
     async def ask(self, url: str) -> RelayUnavailable | None:
-        """Connect to the relay if needed; return None once it accepts us, or the error. Has no timeout."""
+        """Connect to the relay if necessary and wait, without a timeout, for the outcome.
+
+        Returns None if the relay has accepted us, otherwise the connection error.
+        """
         link = self._paths.link(url)
         if link is None:
             return RelayUnavailable(f"{url}: too many relays", url=url, reason="too many relays")

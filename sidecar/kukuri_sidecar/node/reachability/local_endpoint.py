@@ -1,4 +1,4 @@
-"""Our own addresses and relay, as given to the host, to other peers, in records and in tickets."""
+"""Tracks our own addresses and relay, and formats them for status events, gossip, records and tickets."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 
 
 class LocalEndpoint(Service):
-    """Knows our current addresses and relay, and tells the services and the host when they change."""
+    """Tracks our addresses and relay, and reports changes to other services and the host application."""
 
     def __init__(self, context: NodeContext, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay) -> None:
         # The external address that the router forwards to us; ``PortMapping`` sets it.
@@ -53,11 +53,11 @@ class LocalEndpoint(Service):
         await watch(self.check, self._context.wall_ms)
 
     def configure(self, config: Config) -> None:
-        """Report the addresses that result from the new configuration."""
+        """Recompute our addresses after a configuration change, and report them if they differ."""
         self.check()
 
     def check(self, cause: SystemChange = SystemChange.ADDRESSES) -> None:
-        """Notify the services and the host if our addresses or relay changed since the last call."""
+        """Notify the other services and the host application if our network, addresses or relay changed."""
         before, self._interfaces = self._interfaces, local_addresses()
         change = NetworkChange(0)
         if self._interfaces != before or cause is not SystemChange.ADDRESSES:
@@ -77,7 +77,7 @@ class LocalEndpoint(Service):
             self._context.emit(status)
 
     def status(self) -> NodeChangedEvent:
-        """Return identity, addresses and online state."""
+        """Return this node's identity, addresses and connectivity as an event for the host application."""
         return NodeChangedEvent(
             endpoint_id=self._own_id.hex(),
             online=self.online().value,
@@ -111,18 +111,21 @@ class LocalEndpoint(Service):
         return self._endpoint.bound[0].port if self._endpoint.bound else 0
 
     def data(self, policy: Policy) -> EndpointData:
-        """Return what a published record may contain under ``policy``."""
+        """Return those of our addresses and relay URLs that the privacy ``policy`` allows us to publish."""
         return select(policy, self.addresses(), [self._home.url] if self._home.url else ())
 
     def peer_data(self) -> bytes:
-        """Return what gossip tells other members: our addresses and, if allowed, our capabilities."""
+        """Encode the peer data that we gossip: our relay, our addresses and, if enabled, our capabilities."""
         extension = encode_capabilities(OURS) if self._context.config.gossip.announce_capabilities else b""
         return encode_peer_data(self._home.url, self.addresses(), extension)
 
     def ticket(
         self, kind: Literal["iroh", "address"], include: Literal["all", "direct", "relay"]
     ) -> tuple[str | None, str | None]:
-        """Return (ticket, None), or (None, reason) when no dialable address of the wanted kind is known."""
+        """Build a ticket, the string with which another peer can dial us.
+
+        Returns (ticket, None), or (None, reason) if we have no address that suits ``kind`` and ``include``.
+        """
         direct = () if include == "relay" else self.addresses()
         relays = [self._home.url] if self._home.url and include != "direct" else []
         if kind == "address":

@@ -55,9 +55,10 @@ def own_addresses(
 def forwarded_addresses(
     advertised: Iterable[str], mapped: SocketAddr | None, seen_by_dht: Iterable[SocketAddr]
 ) -> tuple[SocketAddr, ...]:
-    """Return the advertised and mapped addresses whose ports are worth announcing.
+    """Return the configured and port-mapped addresses whose ports we can announce in the DHT.
 
-    DHT nodes store the port with the IP address that they see, so the port of another IP address is useless.
+    A DHT node pairs an announced port with the source IP of our packet. An address is therefore left out if
+    DHT nodes see us at a different IP.
     """
     # A private mapped address means a second NAT beyond our router, so outside peers cannot reach it.
     if mapped and not _is_global(mapped.host):

@@ -1,8 +1,10 @@
-"""Maps our UDP port at the router, so that peers outside can dial us: by PCP, NAT-PMP or else UPnP.
+"""Maps our UDP port at the router by PCP, NAT-PMP or UPnP, so that peers outside the LAN can dial us.
 
-Leases are short and renewed at half their lifetime. They are released at shutdown and expire after a kill.
-Without a router nothing is sent; a router that supports none of the protocols gets half a dozen datagrams
-every half hour. A router that announces its restart (PCP, NAT-PMP) is asked again at once.
+Leases are short and renewed at half their lifetime. They are released at shutdown, or expire if the process
+is killed. If the router announces a restart (PCP, NAT-PMP), the mapping is requested again at once.
+
+Nothing is sent if there is no router. A router that supports none of the protocols receives about six
+datagrams every half hour.
 """
 
 from __future__ import annotations
@@ -25,24 +27,25 @@ from kukuri_sidecar.node.reachability.local_endpoint import LocalEndpoint
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.addr import SocketAddr
 
-# Lease lifetime; short (iroh uses 2 h) because a killed process leaves its port mapped for this long.
+# We request short port mapping leases (iroh uses 2 h), because a killed process cannot release its lease.
 LEASE_S = 600
 # Routers serve PCP and NAT-PMP on this port (RFC 6887 section 19.1, RFC 6886 section 3.1).
 ROUTER_PORT = 5351
 # Routers announce a restart to this multicast address (RFC 6887 section 14.1.3, RFC 6886 section 3.2.1).
 ANNOUNCEMENTS = ("224.0.0.1", 5350)
-# Pause before retrying after a working mapping was lost; short, because the router may be restarting.
+# Wait this long before requesting a lost port mapping again. The wait is short because the router may only be
+# restarting.
 AGAIN_S = 10.0
-# Pause before retrying when the router refused or never answered; a network change retries at once.
+# Wait this long before retrying if the router refused or never answered. A network change ends the wait.
 REST_S = 1_800.0
-# Timeout for releasing a UPnP lease; short, because the process must shut down within 1.5 s.
+# Releasing a UPnP lease may take at most this long, because the process must shut down within 1.5 s.
 REMOVE_S = 0.5
 
 _log = logging.getLogger(__name__)
 
 
 class PortMapping(Service):
-    """Keeps our port mapped, and sets ``LocalEndpoint.mapped`` to our address at the router."""
+    """Keeps our UDP port mapped at the router and stores the external address in ``LocalEndpoint.mapped``."""
 
     def __init__(self, context: NodeContext, endpoint: QuicEndpoint, local: LocalEndpoint) -> None:
         self.is_on = context.config.net.port_mapping
@@ -51,13 +54,14 @@ class PortMapping(Service):
         self._rng = context.rng
         self._is_asking = self._is_stopping = False
         self._news = anyio.Event()
-        # Passes a router announcement to the most recent ``PortLease``; does nothing before the first lease.
+        # This callback passes router announcements to the latest ``PortLease``. It is a no-op until a lease
+        # exists.
         self._announced: Callable[[bytes, float], None] = lambda *_: None
-        # Cancelled when a router announcement arrives, to wake the task that maintains the mapping.
+        # A router announcement cancels this scope, which wakes the task that maintains the mapping.
         self._waiting = anyio.CancelScope()
 
     def configure(self, config: Config) -> None:
-        """Switch the mapping on or off; the lease is released when it is off."""
+        """Enable or disable port mapping. Disabling it releases the current lease."""
         if config.net.port_mapping is not self.is_on:
             self.is_on = config.net.port_mapping
             self._news.set()
@@ -73,7 +77,7 @@ class PortMapping(Service):
         self._news.set()
 
     def observable(self) -> tuple[str, ...]:
-        """Say what the router and the local network see."""
+        """Describe, for the privacy report, what port mapping reveals to the router and the LAN."""
         text = "our router hears which UDP port we use, and the local network that we look for such a router"
         return (text,) if self._is_asking else ()
 
@@ -116,7 +120,7 @@ class PortMapping(Service):
                 await anyio.sleep(0 if was_open else REST_S - AGAIN_S)
 
     async def _listen(self, gateway: str, own: str) -> None:
-        """Listen for the router's restart announcements, to restore a lost mapping before its renewal."""
+        """Listen for the router's restart announcements, so that a lost port mapping is restored promptly."""
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 
         group, port = ANNOUNCEMENTS
@@ -125,7 +129,8 @@ class PortMapping(Service):
                 udp.setblocking(False)
                 # Other programs on this machine may listen on the same multicast port.
                 udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                udp.bind((own if sys.platform == "win32" else group, port))  # Windows cannot bind to a group
+                # Windows cannot bind to a multicast address, so bind to our LAN address there.
+                udp.bind((own if sys.platform == "win32" else group, port))
                 membership = socket.inet_aton(group) + socket.inet_aton(own)
                 udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
                 while True:
@@ -139,7 +144,10 @@ class PortMapping(Service):
             _log.debug("cannot hear the router's announcements: %s", exc)
 
     async def _by_pcp(self, gateway: str, own: str, port: int) -> bool:
-        """Map the port until the router is silent or refuses; return whether it was ever mapped."""
+        """Keep the port mapped by PCP or NAT-PMP until the router refuses or stops responding.
+
+        Returns whether the port was mapped at any point.
+        """
         from kukuri_sidecar.proto.port_lease import LeaseEnded, PortLease
         from kukuri_sidecar.wire.pcp import MAX_BYTES
 

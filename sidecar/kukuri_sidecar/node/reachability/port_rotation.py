@@ -34,7 +34,7 @@ class PortRotation(Service):
         self._has_changed = anyio.Event()
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration."""
+        """Restart the rotation timer if the configured interval has changed."""
         if config.net.port_hours != self._hours:
             self._hours = config.net.port_hours
             self._has_changed.set()

@@ -1,4 +1,4 @@
-"""Detects blocked UDP from packet counters and answers over TCP; no I/O, no clock.
+"""Detects blocked UDP from packet counters and TCP responses, without doing I/O or reading a clock.
 
 Silence alone proves nothing: a peer may have left, the DHT hosts may be dead, a cable may be unplugged. UDP
 counts as blocked when several hosts that should answer stay silent while a server answers over TCP, or when
@@ -13,20 +13,21 @@ from math import inf
 
 from kukuri_sidecar.node.states import Udp
 
-# Probing starts after this long without a UDP response; a good network answers sooner than that.
+# Start probing for blocked UDP after this long without a response. Good networks respond faster.
 DOUBT_S = 0.9
-# UDP may be declared blocked after this long without a response; even a bad network answers sooner than that.
-# Detection as a whole then takes at most 4 s.
+# UDP may be declared blocked after this long without a response. The value exceeds the round-trip time of
+# even a bad network, yet keeps the whole detection within 4 s.
 SILENCE_S = 2.4
-# Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
+# At least this many hosts must be unresponsive before UDP is declared blocked, because a single host may
+# simply be down.
 MIN_SILENT_HOSTS = 2
-# Blame a local firewall only after this many denied sends in a row, because a full connection tracking table
-# also denies an occasional send.
+# A local firewall is assumed to block UDP after the OS has denied this many sends in a row. One denial is not
+# enough, because a full connection tracking table also causes occasional denials.
 MIN_DENIED = 3
-PAUSE_S = 10.0  # Two probes of the same kind are at least this far apart.
+PAUSE_S = 10.0  # Wait at least this long between two UDP probes, and likewise between two TCP probes.
 LOOK_S = 0.5  # ``observe`` should be called at this interval while our datagrams go unanswered.
-# A gap between two ``observe`` calls counts as at most this much silence, as the process may have been busy
-# or suspended.
+# One ``observe`` call adds at most this much to the measured time without a response. A longer gap between
+# calls may mean that our process was busy or suspended, which says nothing about the network.
 LONGEST_LOOK_S = 1.5
 
 
@@ -37,7 +38,7 @@ class Seen:
     sent: int = 0
     received: int = 0
     denied: int = 0  # Counts datagrams that a firewall on this machine refused to send.
-    # Counts hosts whose response is overdue, among those contacted since we last heard from any host.
+    # Number of hosts that have failed to respond in time since we last received a UDP response.
     silent_hosts: int = 0
     tcp_answered_at: float | None = None  # When a server last responded over TCP, in monotonic seconds.
 
@@ -51,7 +52,7 @@ class Wish(Flag):
 
 
 class UdpBlockDetector:
-    """Decides whether UDP is blocked; ``udp`` is the verdict.
+    """Decides whether UDP is blocked and stores the result in the attribute ``udp``.
 
     Call ``observe`` about once a second, and every ``LOOK_S`` while ``is_in_doubt``.
     """
@@ -73,7 +74,7 @@ class UdpBlockDetector:
         self._looked_at = now
         # For how many seconds our datagrams have gone unanswered; None if no response is outstanding.
         self._silent_s: float | None = None
-        # Only a TCP response from this time on proves that we were online while UDP was silent.
+        # A TCP response counts as proof of being online only if it arrived at or after this time.
         self._proof_from: float | None = now
         self._denied_from = self._before.denied
         self._asked_hosts_at = self._asked_server_at = -inf

@@ -53,7 +53,7 @@ class UdpMonitor(Service):
 
     @property
     def is_local(self) -> bool:
-        """Return whether this machine itself blocks UDP."""
+        """Whether UDP is blocked by this machine (its firewall, say) rather than by the network."""
         return self._verdict is not None and self._verdict.is_local
 
     def network_changed(self, change: NetworkChange) -> None:
@@ -103,8 +103,8 @@ class UdpMonitor(Service):
             self._wants_answer = anyio.Event()
             pkarr = self._discovery.provider("pkarr")
             if pkarr is None:
-                # Without pkarr there is no server to probe; traffic from an iroh relay can still show that
-                # TCP works.
+                # With pkarr disabled we have no HTTP server to probe. The detector then relies on relay
+                # traffic to learn that TCP works.
                 continue
             with anyio.move_on_after(ASK_S), suppress(SidecarError):
                 async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]

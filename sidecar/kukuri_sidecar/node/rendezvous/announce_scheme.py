@@ -21,20 +21,22 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target, TopicId
 from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
-ANNOUNCE_INTERVAL_S = 15 * 60.0  # DHT nodes forget an announce after 30 minutes
-# Pauses between the first lookups after joining a topic. The first is 0 because, when two peers announce at
-# about the same time, the earlier peer misses the later one. The rest find peers that join soon after us.
+# We repeat our announce at this interval, because DHT nodes forget it after 30 minutes.
+ANNOUNCE_INTERVAL_S = 15 * 60.0
+# Pauses between the first DHT lookups after joining a topic. The immediate repeat finds a peer that announced
+# itself during our first lookup. The later repeats find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
 # Pause between lookups while the topic has fewer than CALM_NEIGHBORS neighbours.
 EAGER_INTERVAL_S = 8.0
-# Pause between lookups with enough neighbours; short enough to heal a partitioned swarm within a minute.
+# Pause between lookups once the topic has CALM_NEIGHBORS neighbours. Lookups continue so that a partitioned
+# swarm heals within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
 JITTER = 0.2
 
 
 class AnnounceScheme:
-    """Announces us for one topic and yields the addresses of others, until the iterator is closed."""
+    """Announces our address in the DHT under a topic's infohash, and finds other members' addresses there."""
 
     def __init__(
         self,
@@ -60,7 +62,7 @@ class AnnounceScheme:
         self._counters = counters
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
-        """Announce and look up repeatedly; yield every address that is found, each time it is found."""
+        """Announce and look up the topic in the DHT until closed; yield each address found, even repeats."""
         announced: dict[Target, float] = {}
         first_pauses = iter(FIRST_PAUSES_S)
         forwarded = self._forwarded()
@@ -102,7 +104,7 @@ class AnnounceScheme:
         return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
 
     def _keys(self) -> list[Target]:
-        """Return the infohashes that are valid now, the current epoch's first."""
+        """Return the topic's currently valid infohashes, which rotate each epoch, with this epoch's first."""
         return [announce_key(self._topic_id, self._secret, e) for e in epochs_at(self._wall_ms() / 1000)]
 
 

@@ -1,11 +1,11 @@
-"""Dials the addresses that rendezvous found and passes the peers that answer to the topic.
+"""Dials the addresses that rendezvous found, and passes each responding peer to the topic.
 
-Endpoint ids are passed to the topic without a dial; the topic dials them using the address book.
+A candidate that is an endpoint id is passed on directly, and the topic dials it using the address book.
 
-If both peers are behind NATs, a dial succeeds only within about 30 s after the other peer's dial opened its
-NAT mapping. So an address that timed out is redialled when a lookup returns it again. The first redials keep
-our mapping open for 80 s. After that we redial once a minute while we have no neighbour, which is often
-enough to hit the 80 s window of a peer that has just joined.
+Two peers behind NATs can connect only if they dial each other within about 30 s, the lifetime of a NAT
+mapping. So an address that timed out is redialled when a lookup returns it again. The first redials keep our
+NAT mapping open for 80 s. After that, we redial once a minute while we have no neighbour. A peer that has
+just joined also keeps its mapping open for 80 s, so one of our redials falls into that period.
 """
 
 from __future__ import annotations
@@ -27,23 +27,25 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 Candidate: TypeAlias = SocketAddr | EndpointId
-"""The address or the id of a possible member."""
+"""The socket address or endpoint id of a peer that may be a member of the topic."""
 
 # Maximum number of tried candidates remembered per topic; a DHT answer may hold hundreds of fake addresses.
 MAX_REMEMBERED = 512
 # A tried candidate is forgotten after this time, so that it can be tried again.
 ASK_AGAIN_S = 300.0
-# Maximum number of ports tried per public IP within ASK_AGAIN_S, because anyone can announce a victim's IP.
+# At most this many ports of one public IP are dialled within ASK_AGAIN_S. Otherwise an attacker could make us
+# flood a victim by announcing many ports at the victim's IP.
 MAX_PER_HOST = 8
 # Length of the dial queue. Addresses that do not fit are dropped; the next lookup finds them again.
 MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-# Minimum pause before each of the first redials; waiting for the next DHT lookup adds up to 10 s.
+# Minimum pause before each of the first FIRST_REDIALS redials of an address. The actual pause is up to 10 s
+# longer, because a redial waits until a DHT lookup returns the address again.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
-# Redials allowed per IP address (all ports together) in ASK_AGAIN_S; this is also the burst size.
+# One IP address may be redialled this many times per ASK_AGAIN_S, whatever the port (a token bucket).
 REDIALS_PER_HOST = 6
 
 
@@ -51,17 +53,17 @@ class CandidateListener(Protocol):
     """The callbacks that rendezvous needs from the topic service."""
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Handle a possible topic member that answered our dial or whose endpoint id was discovered."""
+        """Offer ``peer`` to the topic as a possible member that rendezvous has found."""
 
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
         """Return whether the peer is our neighbour in the topic."""
 
     def asked_in_vain(self, peer: EndpointId) -> None:
-        """Handle the timeout of a speculative Join, sent to a peer that was not known to be a member."""
+        """Give up on a peer that was sent a trial gossip Join, unless it has become a neighbour."""
 
 
 class CandidateDialer:
-    """Tries the candidates of one topic, ``PARALLEL_DIALS`` at once and each candidate only at intervals."""
+    """Dials possible members of one topic, limiting concurrent dials and how often each peer is retried."""
 
     def __init__(
         self,
@@ -75,7 +77,10 @@ class CandidateDialer:
         is_isolated: Callable[[], bool],
         unanswered: Callable[[bool], None],
     ) -> None:
-        """``unanswered(is_first)`` is called on each dial timeout; True means the address's first timeout."""
+        """Create the dialer for one topic.
+
+        ``unanswered`` is called after each dial timeout, with True if that is the address's first timeout.
+        """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
         self._topic_id = topic_id
@@ -95,7 +100,10 @@ class CandidateDialer:
         self._dialling = 0
 
     async def run(self, candidates: AsyncIterator[Candidate]) -> None:
-        """Try every useful candidate until cancelled; several sources may run at once."""
+        """Dial the addresses among ``candidates`` and pass the endpoint ids to the topic, until cancelled.
+
+        Neighbours are skipped and retries are rate-limited. Several calls may run concurrently.
+        """
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
                 if self._is_worth_a_try(candidate):
@@ -140,7 +148,7 @@ class CandidateDialer:
         return True
 
     def _take_redial(self, address: SocketAddr) -> bool:
-        """Return whether an address that timed out may be redialled now; if so, charge its rate limit.
+        """Return whether an address that timed out may be redialled now; if so, consume a rate limit token.
 
         Redials are allowed only while the dial queue is short, so they never crowd out new addresses.
         """
@@ -157,7 +165,7 @@ class CandidateDialer:
         )
 
     def _can_be_dialled(self, candidate: Candidate) -> bool:
-        """Return False for our own address or one over the dial limits. Endpoint ids always pass."""
+        """Return False for an address that is our own or would exceed the dial queue or per-IP limit."""
         if isinstance(candidate, EndpointId):
             return True
         host = candidate.host
@@ -174,7 +182,7 @@ class CandidateDialer:
                 del self._per_host[candidate.host]
 
     async def _dial_waiting(self) -> None:
-        """Dial the queued addresses in turn, in a separate task so that timeouts do not delay lookups."""
+        """Dial the queued addresses in turn. This is a separate task, so dials do not delay lookups."""
         try:
             while self._waiting:
                 address = next(iter(self._waiting))

@@ -20,20 +20,21 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
 
-# Delay before probing plain iroh nodes with a Join; a sidecar in the topic is found well within this time.
+# Wait this long before sending a trial Join to plain iroh nodes, which do not advertise their topics. The
+# delay leaves time to find a sidecar that does advertise the topic.
 GUESS_AFTER_S = 2.0
-# Number of plain iroh nodes probed per round.
+# Each round of probing sends a trial Join to this many plain iroh nodes.
 GUESSES = 2
-# Interval between rounds of probes.
+# A topic without neighbours sends trial Joins to plain iroh nodes at this interval.
 GUESS_EVERY_S = 10.0
-# Timeout of a probe's dial and Join; a Rust node that is not in the topic never answers the Join.
+# Give up on a trial Join after this long, including the dial. A node outside the topic never replies.
 ANSWER_S = 7.0
 # A node is probed again after this time, because it may have joined the topic meanwhile.
 GUESS_AGAIN_S = 600.0
 
 
 class LocalNetworkRendezvous:
-    """Matches topics that search for members with the endpoints on the local network."""
+    """Finds members of our topics among the endpoints that mDNS has discovered on the local network."""
 
     def __init__(self, own_id: EndpointId, peers: PeerPool, timer_queue: TimerQueue) -> None:
         self.announcer: Announcer | None = None
@@ -45,7 +46,7 @@ class LocalNetworkRendezvous:
         # Maps each plain iroh node that we probed with a Join to the time when it may be probed again.
         self._guessed: dict[EndpointId, float] = {}
 
-    # --- for the rendezvous service --------------------------------------------------------------------
+    # --- methods called by the rendezvous service ------------------------------------------------------
 
     def start(self, search: TopicSearch) -> None:
         """Search for members of a topic, and advertise the topic's tag by mDNS."""
@@ -69,7 +70,7 @@ class LocalNetworkRendezvous:
         if self.announcer:
             self.announcer.network_changed()
 
-    # --- for local discovery ---------------------------------------------------------------------------
+    # --- methods called by mDNS discovery --------------------------------------------------------------
 
     def tags(self) -> tuple[bytes, ...]:
         """Return the topic tags for our mDNS record, the most recently joined topic first."""
@@ -77,7 +78,10 @@ class LocalNetworkRendezvous:
         return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
-        """Handle a new or changed endpoint; ``tags`` is None for a plain iroh node."""
+        """Record an endpoint discovered by mDNS, and offer it to each of our topics that it advertises.
+
+        ``tags`` identifies the endpoint's topics. It is None for a plain iroh node, which advertises none.
+        """
         endpoint_id = discovered.endpoint_id
         is_new = endpoint_id not in self._here
         self._here[endpoint_id] = (discovered, tags)
@@ -89,7 +93,7 @@ class LocalNetworkRendezvous:
             self._plan_guess(GUESS_AFTER_S)
 
     def gone(self, endpoint_id: EndpointId) -> None:
-        """Forget an endpoint that has left; its connections are not touched."""
+        """Forget an endpoint that has disappeared from mDNS, without closing connections to it."""
         self._here.pop(endpoint_id, None)
 
     # --- internal --------------------------------------------------------------------------------------
@@ -125,7 +129,7 @@ class LocalNetworkRendezvous:
             self._timer_queue.set("guess nearby", anyio.current_time() + pause_s, self._guess)
 
     def _guess(self, now: float) -> None:
-        """For topics without neighbours, send a speculative Join to a few nodes that advertise no tags."""
+        """Send a trial Join for each topic without neighbours to a few LAN nodes whose topics are unknown."""
         lonely = [search for search in self._searches.values() if not search.neighbors()]
         self._guessed = {peer: at for peer, at in self._guessed.items() if now < at and peer in self._here}
         plain = [peer for peer, (_, tags) in self._here.items() if tags is None and peer not in self._guessed]

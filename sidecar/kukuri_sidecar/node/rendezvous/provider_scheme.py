@@ -1,4 +1,4 @@
-"""Rendezvous scheme ``provider``: periodically asks the host's providers for members of a topic."""
+"""Rendezvous scheme ``provider``: polls the application's discovery providers for members of a topic."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 FIRST_PAUSES_S = (1.0, 2.0, 4.0)
 # Pause between provider requests while the topic has fewer than CALM_NEIGHBORS neighbours.
 EAGER_INTERVAL_S = 10.0
-# Pause between requests with enough neighbours; requests continue so that a partitioned swarm heals.
+# Pause between provider requests once the topic has CALM_NEIGHBORS neighbours. Requests continue so that a
+# partitioned swarm heals.
 CALM_INTERVAL_S = 60.0
 CALM_NEIGHBORS = 3
 # Pauses are randomised so that nodes do not all query a provider's server at the same time.
@@ -26,7 +27,7 @@ JITTER = 0.2
 
 
 class ProviderScheme:
-    """Asks for members of one topic and tells providers our ticket, until the iterator is closed."""
+    """Polls the discovery providers for a topic's members, sending our ticket so that others can find us."""
 
     def __init__(
         self,

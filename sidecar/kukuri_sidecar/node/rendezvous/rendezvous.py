@@ -1,4 +1,4 @@
-"""The rendezvous service: searches for members of each topic that wants it, from join to leave."""
+"""The rendezvous service, which searches for other members of the topics that we have joined."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ OBSERVABLE: dict[Scheme, str] = {
     "tracker": "whoever knows a topic's name (and secret) finds our id and those of neighbours in the DHT",
     "provider": "the providers for rendezvous hear our topics and what publish.provider lets them know",
 }
-"""What each scheme discloses, for ``privacy.describe``."""
+"""What each rendezvous scheme reveals to third parties, as shown by the RPC method ``privacy.describe``."""
 
 
 class Rendezvous(Service):
-    """Starts and stops the searches. Without a DHT only providers and the local network are used."""
+    """Runs a member search for each topic, using the DHT (if enabled), providers and the local network."""
 
     def __init__(
         self,
@@ -73,10 +73,11 @@ class Rendezvous(Service):
             await anyio.sleep_forever()
 
     def start(self, search: TopicSearch) -> bool:
-        """Search for members of the topic from now on; return False when no scheme of the plan can work here.
+        """Start searching for the topic's members with the rendezvous schemes in ``search.plan``.
 
-        A running search with the same plan continues, one with another plan is replaced. A plan without
-        schemes ends the search, and the topic is no longer shown on the local network.
+        Returns False if all these schemes need the DHT and the DHT is off. If the topic already has a search,
+        that search is replaced only if its plan differs. A plan without schemes ends the search and stops
+        advertising the topic on the local network.
         """
         if search.plan.schemes:
             self._nearby.start(search)
@@ -92,7 +93,7 @@ class Rendezvous(Service):
         return not search.plan.schemes or bool(self._usable(search.plan))
 
     def withdraw(self, topic_id: TopicId) -> None:
-        """Stop announcing and searching; DHT nodes forget our announces within 30 minutes."""
+        """Stop announcing the topic and searching for its members. Past DHT announces last up to 30 min."""
         self._nearby.stop(topic_id)
         self._end(topic_id)
 
@@ -102,12 +103,12 @@ class Rendezvous(Service):
             running[1].cancel()
 
     def observable(self) -> list[str]:
-        """Say what the schemes in use disclose."""
+        """Describe, for the privacy report, what the active rendezvous schemes reveal to third parties."""
         in_use = dict.fromkeys(scheme for schemes in self.disclosed().values() for scheme in schemes)
         return [OBSERVABLE[scheme] for scheme in in_use]
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
-        """Return the active schemes of each topic, ``provider`` only if there is a provider."""
+        """Return each topic's active schemes, omitting ``provider`` if no provider is registered."""
         has_providers = bool(self._providers.names("rendezvous"))
         return {
             topic_id: tuple(one for one in self._usable(plan) if one != "provider" or has_providers)
@@ -119,7 +120,11 @@ class Rendezvous(Service):
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Restart the searches to announce our new address; after a relay change, wake the roster tasks."""
+        """Announce our topics again after a network change.
+
+        A new home relay only wakes the tasks that write our id to the topics' member lists in the DHT. A new
+        network, unblocked UDP or a DHT restart also restarts every search.
+        """
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()
         if not change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED | NetworkChange.DHT_RESTARTED):
@@ -143,7 +148,11 @@ class Rendezvous(Service):
         )
 
     def _begin(self, search: TopicSearch) -> None:
-        """Start the search task. Its cancel scope is created here, so it can be cancelled before it runs."""
+        """Start the search in a new task.
+
+        The cancel scope is created beforehand, so that the search can be cancelled before the task first
+        runs.
+        """
         if self._tasks and self._usable(search.plan):
             scope = anyio.CancelScope()
             roster = Roster(
@@ -170,7 +179,7 @@ class Rendezvous(Service):
             unanswered=roster.unanswered,
         )
         with scope:
-            await checkpoint()  # raises if the topic was left meanwhile
+            await checkpoint()  # Stop here if the search was cancelled before this task started.
             async with anyio.create_task_group() as tasks:
                 for scheme in self._usable(search.plan):
                     tasks.start_soon(_run, meet, self._candidates(scheme, search))

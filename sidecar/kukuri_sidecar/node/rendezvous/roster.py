@@ -1,10 +1,11 @@
-"""The part of the scheme ``announce`` that finds endpoint ids, for members whose addresses do not answer.
+"""Finds the endpoint ids of topic members that cannot be dialled at the address they announced in the DHT.
 
 Dialling through a relay needs an endpoint id, but a DHT announce holds only an address. So a member with a
 relay adds its id to the topic's roster, a member list in the DHT (``wire.roster``). Other members read the
-roster after a dial has timed out; nobody polls it.
+roster after a dial has timed out, instead of polling it.
 
-If two members write at once, one write is lost. The loser then reads the winner's id and can dial it.
+If two members write at once, one write is lost. They can still meet, because the member whose write was lost
+reads the other member's id.
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.rendezvous_key import epochs_at
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, roster_keys
 
-# Interval between roster writes. The roster's DHT key rotates; this is shorter than the time in which the old
-# and the new key are both valid, so the new roster is written before it is needed.
+# We rewrite the roster at this interval. The roster's DHT key rotates, and consecutive keys overlap for
+# longer than this, so we write under the new key before the old key expires.
 RENEW_S = 1_800.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
-# Pauses between roster reads while we have no neighbour. Their sum exceeds the 45 s lookup interval of a
-# well-connected member, so such a member has time to notice our announce.
+# Pauses between roster reads while we have no neighbour. They add up to more than 45 s, because an existing
+# member may take that long to notice our announce and add itself to the roster.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
 # Pause between reads once REREAD_PAUSES_S is used up, while we have no neighbour and dials keep timing out.
 STILL_SILENT_S = 300.0
@@ -45,7 +46,7 @@ READS_PER_S, READS_BURST = 1 / 120, 8
 
 
 class Roster:
-    """Adds our id to a topic's member list in the DHT if we have a relay; reads it after dial timeouts."""
+    """Reads and writes a topic's roster: a DHT item listing members that can be dialled through a relay."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class Roster:
         self._news = anyio.Event()
 
     def unanswered(self, is_new: bool) -> None:
-        """Schedule a roster read after a dial timeout; ``is_new`` means the address's first timeout."""
+        """Schedule a roster read after a dial timed out. ``is_new`` is True on an address's first timeout."""
         if is_new:
             self._is_read_wanted = True
             self._pauses = iter(REREAD_PAUSES_S)
@@ -83,11 +84,11 @@ class Roster:
         self.wake()
 
     def wake(self) -> None:
-        """Make ``meet`` recompute its schedule; call this when ``has_relay`` may have changed."""
+        """Make ``meet`` check whether a roster read or write is due, e.g. after our relay has changed."""
         self._news.set()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Read and write the roster when due; yield its other members after reads caused by dial timeouts."""
+        """Keep our id in the topic's roster, and yield the other ids in the roster after a dial timeout."""
         while True:
             now = anyio.current_time()
             read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
@@ -146,7 +147,8 @@ class Roster:
 
     async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
         """Write the roster with our id first, then ``others``; return whether any DHT node stored it."""
-        # A clock-based seq differs between concurrent writers, so all DHT nodes keep the same roster.
+        # Using the clock gives concurrent writers different sequence numbers, so all DHT nodes agree on which
+        # write wins.
         seq = min(max(last_seq + 1, self._wall_ms()), MAX_SEQ)
         ephemeral = self._rng.getrandbits(8 * KEY_BYTES).to_bytes(KEY_BYTES, "big")
         item = roster_item(keys, [self._own_id, *others], seq, ephemeral)

@@ -1,4 +1,4 @@
-"""Description of a topic's search for members: the schemes to use and what the topic discloses."""
+"""Data types that describe how to search for a topic's members."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Plan:
 
 
 class TopicSearch(Struct, frozen=True):
-    """A topic that searches for members, and the data that the schemes may disclose."""
+    """A request to find a topic's members, with callbacks to report them and to read the topic's state."""
 
     topic_id: TopicId
     plan: Plan

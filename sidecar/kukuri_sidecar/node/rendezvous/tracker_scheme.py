@@ -1,13 +1,13 @@
 """Rendezvous scheme ``tracker``: members store signed, encrypted records in the DHT.
 
-The records are in a slot that changes every minute. This is compatible with the Rust crate
-distributed-topic-tracker 0.3, so that sidecars and plain iroh nodes that use it find each other. A record
-names its publisher and up to five neighbours by id only; their addresses must be known from elsewhere
-(bootstrap peers, gossip peer data, earlier connections).
+The records are stored under a DHT key, called the slot, that changes every minute. The scheme is compatible
+with the Rust crate distributed-topic-tracker 0.3, so sidecars and iroh nodes using that crate find each
+other. A record holds only the ids of its publisher and up to five neighbours. Their addresses must come from
+elsewhere (bootstrap peers, gossip peer data, earlier connections).
 
-Differences from the crate: a slot that is full of other records counts as written (the crate tries again); an
-isolated topic polls every 1.5 s only for the first minute; BEP 44 ``cas`` is not sent, because it could only
-fail.
+We differ from the crate in three ways. We do not retry a write to a slot that is full of other members'
+records. A topic without neighbours polls every 1.5 s only during the first minute. We omit BEP 44 ``cas``,
+because the comparison could only fail.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ from kukuri_sidecar.wire.tracker_record import (
     slot_at,
 )
 
-# These values are from distributed-topic-tracker's src/config.rs, unless marked as our choice.
-# We do not publish if the current minute's slot already has this many records of other members.
+# The constants below follow distributed-topic-tracker's src/config.rs, unless marked as our choice.
+# We skip publishing our record if this many other members have already published in the current minute.
 MAX_SLOT_RECORDS = 5
 GET_TIMEOUT_S = PUT_TIMEOUT_S = 10.0
 PUBLISH_INTERVAL_S, PUBLISH_JITTER_S = 10.0, 50.0
@@ -58,7 +58,8 @@ RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
 # Pause between DHT reads while the topic has no neighbour.
 POLL_INTERVAL_S = 1.5
-# Pause between reads after POLL_EAGERLY_S (our choice); it suffices as a record is readable for 1-2 minutes.
+# After POLL_EAGERLY_S, DHT reads slow down to this interval (our choice). That is often enough, because a
+# record stays readable for 1-2 minutes.
 LATER_POLL_INTERVAL_S = 8.0
 # The short POLL_INTERVAL_S applies for this long after the search starts (our choice).
 POLL_EAGERLY_S = 60.0
@@ -68,12 +69,13 @@ MAX_JOIN_PEERS = 4
 JOIN_SETTLE_S = 0.1
 # Candidates are tried until the topic has this many neighbours, which merges small isolated groups.
 ENOUGH_NEIGHBORS = 4
-# Maximum number of records read per slot (our choice): one from each DHT node that stores the item.
+# A lookup collects at most this many records (our choice), because a put goes to 20 DHT nodes and each node
+# keeps one record.
 MAX_READ_RECORDS = 20
 
 
 class TrackerScheme:
-    """Publishes our record for one topic and yields other members, until the iterator is closed."""
+    """Publishes our tracker record for a topic in the DHT, and finds other members from their records."""
 
     def __init__(
         self,
@@ -97,10 +99,10 @@ class TrackerScheme:
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
-        self._failures = 0  # consecutive puts that no node stored
+        self._failures = 0  # Counts our consecutive DHT puts that no node stored.
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Read and publish repeatedly; yield every id that is found, each time it is found."""
+        """Read and publish tracker records until closed, yielding member ids to join. Ids may repeat."""
         started = anyio.current_time()
         publish_at = -inf
         while True:
@@ -131,7 +133,7 @@ class TrackerScheme:
         )
 
     async def _read_all(self, slots: Sequence[Slot]) -> dict[Slot, dict[EndpointId, TrackerRecord]]:
-        """Return the records of others in each slot, by publisher."""
+        """Read other members' records from the DHT; return them keyed by slot, then by publisher."""
         found: dict[Slot, dict[EndpointId, TrackerRecord]] = {slot: {} for slot in slots}
         async with anyio.create_task_group() as tasks:
             for slot, records in found.items():
@@ -139,9 +141,10 @@ class TrackerScheme:
         return found
 
     async def _read(self, slot: Slot, records: dict[EndpointId, TrackerRecord]) -> None:
-        """Collect the records of a slot from all its nodes.
+        """Read ``slot`` from every DHT node that stores it, and add other members' records to ``records``.
 
-        All records have the same sequence number, so every node keeps the one that it received first.
+        Different nodes can hold different records: all members write with the same sequence number, so each
+        node keeps the first record that it received.
         """
         command = partial(_get, slot)
         self._counters.lookups += 1
@@ -157,7 +160,10 @@ class TrackerScheme:
                             records.setdefault(record.publisher, record)
 
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
-        """Pick peers to join: first the records' publishers (recently alive), then their neighbours."""
+        """Pick peers to join from the records.
+
+        The records' publishers are preferred to the neighbours they list, as publishers were recently online.
+        """
         records = [record for by_publisher in found.values() for record in by_publisher.values()]
         near = {self._identity.endpoint_id, *self._neighbors()}
         publishers = dict.fromkeys(record.publisher for record in records if record.publisher not in near)
@@ -171,7 +177,7 @@ class TrackerScheme:
         return chosen + sample(self._rng, list(others), MAX_JOIN_PEERS - len(chosen))
 
     async def _publish(self, slot: Slot) -> bool:
-        """Publish our record; return whether any DHT node stored it or already holds another member's."""
+        """Put our record into the DHT; return whether any node now holds our record or another member's."""
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")
         command = partial(_put, record_item(slot, seal_record(slot, record, randomness)))

@@ -1,7 +1,7 @@
 """Our public address, determined by a vote of the nodes that answer us (BEP 42 ``ip``).
 
-Each network (/24 or /64) has one vote, its latest. An address needs three votes and a majority to win, so one
-lying node, or several in one network, cannot change the result.
+Only the latest report from each network (/24 or /64) counts as a vote. An address needs three votes and a
+majority to win, so lying nodes in a single network cannot change the result.
 """
 
 from __future__ import annotations
@@ -16,26 +16,26 @@ MIN_VOTES = 3
 
 
 class AddressVote:
-    """Counts the votes and stores the winner."""
+    """Determines our public address by majority among the addresses at which DHT nodes see us."""
 
     __slots__ = ("_votes", "host", "port")
 
     def __init__(self) -> None:
         self._votes: dict[str, SocketAddr] = {}
         self.host: str | None = None
-        """The winning IP address."""
+        """Our public IP address according to the majority of DHT nodes; None until there is a majority."""
         self.port: int | None = None
-        """The winning port; None if nodes see us at different ports (a NAT with address-dependent
-        mapping)."""
+        """Our public port according to the majority; None if nodes disagree, as behind a symmetric NAT."""
 
     def __len__(self) -> int:
         return len(self._votes)
 
     def vote(self, voter: SocketAddr, seen: SocketAddr) -> bool:
-        """Count that ``voter`` sees us at ``seen``; say whether ``host`` or ``port`` changed."""
+        """Record that the node ``voter`` sees us at ``seen``; return whether the majority address changed."""
         is_winner = seen == (self.host, self.port)
         if is_winner and len(self._votes) >= MAX_VOTES // 2:
-            return False  # the vote only confirms the current winner, and enough votes are stored
+            # Skip this vote: it agrees with the current result, and we already have enough votes.
+            return False
         network = network_of(voter.host)
         self._votes.pop(network, None)
         self._votes[network] = seen
@@ -53,6 +53,6 @@ class AddressVote:
         return before != (self.host, self.port)
 
     def settle(self, addr: SocketAddr) -> None:
-        """Set the address that another protocol has confirmed. Later votes can still change it."""
+        """Adopt ``addr``, confirmed outside the DHT, as our public address. Later votes can override it."""
         self._votes.clear()
         self.host, self.port = addr

@@ -1,7 +1,7 @@
-"""The client half of a DHT node: look-ups with their writes, pings, and the handling of answers and timeouts.
+"""The client half of a DHT node: runs look-ups, sends pings and writes, and handles answers and timeouts.
 
-A look-up iterates towards the closest nodes (``lookup``), for one purpose (``tasks``), and may end with
-writes (``writes``). All look-ups share the send limits and the 64 queries in flight.
+The module ``lookup`` finds the closest nodes, ``tasks`` decides which query they get, and ``writes`` sends
+the final puts or announces. All look-ups share the rate limits and the limit of 64 queries in flight.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ MAX_LOOKUPS = 64
 # After this many timeouts in a row our own link may be down, so further timeouts do not mark routing table
 # contacts as failed.
 MAX_BLAMED = 4
-# Maximum number of timed-out hosts to remember; enough to tell a dead host from a dead network.
+# At most this many unresponsive hosts are remembered, which is enough to show that our own network is down.
 MAX_SILENT = 8
 # Number of contacts that a look-up starts from. It exceeds Kademlia's k because some contacts are dead.
 SEEDS = 20
@@ -57,7 +57,7 @@ class Operation:
 
 @dataclass(slots=True)
 class Asked:
-    """Marks a query as part of a look-up."""
+    """Tags an outgoing query with the look-up that sent it and the node being queried."""
 
     operation: Operation
     candidate: Candidate
@@ -65,7 +65,7 @@ class Asked:
 
 @dataclass(slots=True)
 class Wrote:
-    """Marks a query as a put or an announce."""
+    """Tags an outgoing put or announce with the look-up and the write that it belongs to."""
 
     operation: Operation
     write: Write
@@ -115,7 +115,8 @@ class DhtClient:
         self._is_starved = False
         # Number of query timeouts since the last answer from any node.
         self._silence = 0
-        self.silent: dict[str, None] = {}  # hosts that timed out since any node last answered
+        # The IP addresses that have left our queries unanswered since any node last responded.
+        self.silent: dict[str, None] = {}
 
     @property
     def running(self) -> int:
@@ -138,7 +139,7 @@ class DhtClient:
         seeds: Iterable[NodeInfo] = (),
         addresses: Iterable[SocketAddr] = (),
     ) -> None:
-        """Start a look-up from the known nodes, ``seeds`` and ``addresses``."""
+        """Start a look-up whose first candidates are the closest known nodes, ``seeds`` and ``addresses``."""
         lookup = Lookup(task.target, self._table.own_id, goal, one_per_network=self.config.one_per_network)
         operation = Operation(id, task, lookup, now)
         if id in self._operations or (id >= 0 and self.running >= MAX_LOOKUPS):
@@ -171,7 +172,7 @@ class DhtClient:
             self._feed_starved(now)
 
     def ping(self, to: SocketAddr, expected: NodeInfo | None, purpose: object, now: float) -> bool:
-        """Ping ``to`` if the limits allow it; say whether the ping was sent."""
+        """Ping the address ``to`` if the send limits allow it; return whether the ping was sent."""
         if self._claim(to.host, now) > now:
             return False
         self._send(to, expected, krpc.Ping(), purpose, now)
@@ -185,7 +186,10 @@ class DhtClient:
     # --- answers and timeouts --------------------------------------------------------------------------
 
     def answered(self, transaction: Transaction, response: krpc.Response, now: float) -> None:
-        """Process a response. The caller has already removed ``transaction`` from ``inflight``."""
+        """Pass the response to one of our queries on to the routing table and the look-up that sent it.
+
+        The caller must already have removed ``transaction`` from ``inflight``.
+        """
         self._counters.responses += 1
         self._heard()
         expected = transaction.expected
@@ -205,7 +209,10 @@ class DhtClient:
         self._feed_starved(now)
 
     def refused(self, transaction: Transaction, error: krpc.Error, now: float) -> None:
-        """Process a KRPC error. The caller has already removed ``transaction`` from ``inflight``."""
+        """Tell the look-up that sent a query that the node replied with a KRPC error.
+
+        The caller must already have removed ``transaction`` from ``inflight``.
+        """
         self._counters.errors += 1
         self._heard()
         match transaction.purpose:
@@ -218,14 +225,14 @@ class DhtClient:
         self._feed_starved(now)
 
     def on_deadline(self, now: float) -> list[Transaction]:
-        """Process timeouts and due look-ups; return the queries that were never answered."""
+        """Handle query timeouts and resume rate-limited look-ups; return the queries that were given up."""
         dead = []
         for transaction, fate in self.inflight.expire(now):
             if fate is Fate.DEAD:
                 dead.append(transaction)
                 self._counters.timeouts += 1
                 self._silence += 1
-                # If no node answers, our own link is probably down: keep the routing table.
+                # Penalise the node, unless many timeouts in a row suggest that our own link is down.
                 if transaction.expected is not None and self._silence <= MAX_BLAMED:
                     self._table.fail(transaction.expected, now)
             elif len(self.silent) < MAX_SILENT:
@@ -244,7 +251,7 @@ class DhtClient:
         if self.silent:
             self.silent.clear()
 
-    # --- internal: one look-up -------------------------------------------------------------------------
+    # --- internal: advancing a look-up -----------------------------------------------------------------
 
     def _take_answer(
         self, operation: Operation, candidate: Candidate, info: NodeInfo, response: krpc.Response, now: float
@@ -273,7 +280,7 @@ class DhtClient:
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
-        """Send ``find_node`` to a node that returned an item but no node list, if it is the closest so far.
+        """Send ``find_node`` to the closest node so far if its response had an item but no node list.
 
         A sidecar omits the node list when its amplification limit leaves room only for the item. The look-up
         does not wait for this query.
@@ -333,7 +340,7 @@ class DhtClient:
             self._finish(operation, Ending.COMPLETE, now)
 
     def _begin_writes(self, operation: Operation, now: float) -> None:
-        """Start the writes after the search, or finish the look-up if no node answered."""
+        """Queue any puts or announces for the closest nodes found. If no node answered, end the look-up."""
         lookup = operation.lookup
         if lookup.answers == 0:
             self._finish(operation, Ending.NO_NODES, now)
@@ -387,7 +394,7 @@ class DhtClient:
     def _wake_at(operation: Operation) -> float:
         return operation.lookup.wake_at if operation.writes is None else operation.writes.wake_at
 
-    # --- internal: one query ---------------------------------------------------------------------------
+    # --- internal: rate-limiting and sending queries ---------------------------------------------------
 
     def _feed_starved(self, now: float) -> None:
         if self._is_starved and self.inflight.active < self.config.max_in_flight:

@@ -11,11 +11,12 @@ from kukuri_sidecar.wire.ids import Target
 MAX_TARGETS = 64
 # Maximum number of nodes cached for one target.
 MAX_NODES = 20
-KEEP_S = 4_000.0  # slightly longer than the hour after which records are published again
+# Entries last just over an hour, so that they are still cached for the hourly republishing of records.
+KEEP_S = 4_000.0
 
 
 class ClosestCache:
-    """Targets and the nodes that answered near them. The least recently updated target is evicted first."""
+    """Caches the closest nodes found for each look-up target, evicting the least recently updated target."""
 
     __slots__ = ("_entries",)
 
@@ -26,7 +27,7 @@ class ClosestCache:
         return len(self._entries)
 
     def put(self, target: Target, nodes: tuple[NodeInfo, ...], now: float) -> None:
-        """Store the nodes that answered near ``target``."""
+        """Cache ``nodes`` as the closest responsive nodes to ``target``."""
         self._entries.pop(target, None)
         if nodes:
             self._entries[target] = now + KEEP_S, nodes[:MAX_NODES]
@@ -34,10 +35,10 @@ class ClosestCache:
             del self._entries[next(iter(self._entries))]
 
     def get(self, target: Target, now: float) -> tuple[NodeInfo, ...]:
-        """Return the nodes that recently answered near ``target``."""
+        """Return the cached closest nodes to ``target``, or an empty tuple if there is no unexpired entry."""
         expires_at, nodes = self._entries.get(target, (now, ()))
         return nodes if now < expires_at else ()
 
     def clear(self) -> None:
-        """Remove everything, because the network has changed."""
+        """Empty the cache. Call this when this machine has moved to another network."""
         self._entries.clear()

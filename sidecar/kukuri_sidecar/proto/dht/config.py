@@ -13,24 +13,24 @@ class DhtCoreConfig:
     """Settings of a DHT node. The defaults suit the public network."""
 
     mode: Mode = "auto"
-    """``server`` answers queries, ``client`` does not (BEP 43), ``auto`` does once others can reach us."""
+    """We answer queries always (``server``), never (``client``, BEP 43) or once reachable (``auto``)."""
 
-    # Look-ups. The defaults come from simulations, and tests/sim checks their results.
+    # The defaults of these look-up settings come from simulations and are checked by tests/sim.
     alpha: int = 8
-    """Queries that one look-up has in flight at once."""
+    """Number of queries that one look-up keeps in flight at once (Kademlia's alpha)."""
     k: int = 8
-    """Number of closest nodes that must answer to end a look-up, and of nodes in an answer (BEP 5: K = 8)."""
+    """Kademlia's k: a look-up ends when the k closest nodes have answered, and our answers list k nodes."""
     item_copies: int = 20
     """Number of nodes that a put is sent to, as in the Rust crate mainline. Items then survive even when 60 %
     of the nodes are dead."""
     announce_copies: int = 8
     """Number of nodes that an announce is sent to, as in libtorrent."""
     spread_regions: int = 12
-    """An item is stored in at least this many /6 networks, as a defence against Sybil nodes."""
+    """A put tries to reach nodes in at least this many different /6 networks, as a defence against Sybils."""
     max_copies: int = 32
-    """The maximum number of nodes that get a write, even if Sybil nodes crowd around the target."""
+    """Upper limit on the nodes that a write is sent to, including extra nodes added to get past Sybils."""
     one_per_network: bool = True
-    """Query one node per public /24 or /64 in a look-up, as in libtorrent; local addresses are exempt."""
+    """Whether a look-up queries only one node per public /24 or /64 network, as libtorrent does."""
     contacts_per_host: int = 8
     """Maximum number of routing table contacts per IP address.
 
@@ -38,22 +38,25 @@ class DhtCoreConfig:
     contact per public /24 or /64, as in libtorrent.
     """
 
-    # Outbound limits. libtorrent bans an address for 5 minutes above 50 datagrams in 10 s.
+    # These limit what we send, because libtorrent bans an IP for 5 minutes if it sends over 50 datagrams in
+    # 10 s.
     max_in_flight: int = 64
     queries_per_s: float = 100.0
     host_per_s: int = 5
     host_per_10_s: int = 40
 
-    # Limits on answers to others, against overload and amplification attacks.
+    # These limit our answers to other nodes, to protect against overload and amplification attacks.
     serve_bytes_per_s: float = 8_000.0
     host_queries_per_10_s: int = 50
     block_s: float = 300.0
     amplification: float = 3.0
-    """Maximum size of an answer relative to the query, until the sender's address is validated."""
+    """Until a sender's address is validated, our answer may be at most this many times its query's size."""
     max_datagram_bytes: int = 1_200
-    """Maximum size of an answer. A put cannot be shortened: with the largest item it has 1,416 bytes, which
-    fit an Ethernet frame but are fragmented on paths with a smaller MTU. Our own records have at most 500
-    bytes."""
+    """Maximum size of the answers that we send.
+
+    Puts are exempt because they cannot be shortened. The largest possible put has 1,416 bytes and is
+    fragmented on paths with a small MTU, but our own records have at most 500 bytes.
+    """
 
     # Limits on the data that we store for other nodes; a full store takes 2 MiB.
     max_items: int = 1_000

@@ -18,18 +18,18 @@ class DhtCounters:
     """Number of successful responses to our queries; KRPC errors are counted in ``errors``."""
     errors: int = 0
     timeouts: int = 0
-    """Queries without an answer after 3 s."""
+    """Number of our queries that got no response within 3 s."""
     unmatched: int = 0
-    """Answers that match no query."""
+    """Number of received responses that matched none of our pending queries."""
     malformed: int = 0
-    """Datagrams that are not valid KRPC."""
+    """Number of received datagrams that were not valid KRPC."""
     publishes_ok: int = 0
     publishes_failed: int = 0
     requests: int = 0
-    """Queries from others, answered or not."""
+    """Number of queries received from other nodes, whether or not we answered them."""
     requests_served: int = 0
     requests_limited: int = 0
-    """Queries left unanswered because of a rate limit."""
+    """Number of received queries that we dropped because of a rate limit."""
 
     def __iadd__(self, other: DhtCounters) -> DhtCounters:
         for name in self.__slots__:
@@ -38,7 +38,7 @@ class DhtCounters:
 
 
 class DhtStatus(Struct, frozen=True):
-    """State of a node at one moment."""
+    """A snapshot of our DHT node's counters, routing table size and resource usage."""
 
     counters: DhtCounters
     node_id: DhtNodeId

@@ -60,13 +60,14 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import Target
 
 MAX_BOOTSTRAP_ADDRS = 32
-PARTIAL_WALK_QUESTIONS = 16  # query limit of look-ups that only fill the routing table
-# Number of hosts pinged per connectivity probe; this tolerates one lost ping and one dead host.
+# A bucket refresh sends at most this many queries, because it need not find the very closest nodes.
+PARTIAL_WALK_QUESTIONS = 16
+# A connectivity probe pings this many hosts, so that it succeeds despite one lost ping and one dead host.
 MAX_LOOKS = 3
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
-# Nodes this many times closer to a target than expected are probably Sybils. Honest nodes are that close in
-# one of 900 look-ups.
+# If a look-up's closest nodes are this many times closer to the target than the network size predicts, they
+# are probably Sybils. With honest nodes that happens in only one of 900 look-ups.
 UNLIKELY = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
@@ -129,7 +130,7 @@ class Engine:
     # --- inputs ----------------------------------------------------------------------------------------
 
     def receive(self, sender: SocketAddr, message: krpc.Message, size: int, now: float) -> list[Outgoing]:
-        """Process a message that arrived in a datagram of ``size`` bytes."""
+        """Handle a KRPC query or response whose datagram had ``size`` bytes; return the resulting effects."""
         match message:
             case krpc.Query():
                 self.counters.requests += 1
@@ -147,7 +148,7 @@ class Engine:
         return self._drain(now)
 
     def command(self, command: Command, now: float) -> list[Outgoing]:
-        """Start a look-up."""
+        """Start the look-up that ``command`` describes; return the effects, such as its first queries."""
         task: Task
         goal = self._reading_goal(self._config.k)
         match command:
@@ -204,7 +205,7 @@ class Engine:
         )
 
     def on_deadline(self, now: float) -> list[Outgoing]:
-        """Process everything that is due at ``now``."""
+        """Handle the query timeouts, routing table maintenance and storage expiry that are due at ``now``."""
         lag_s = now - self._client.inflight.deadline()
         if lag_s > STALL_S:
             self._client.inflight.stretch(lag_s, STALL_S)
@@ -243,11 +244,11 @@ class Engine:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the hosts that timed out since any node last answered."""
+        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
         return tuple(self._client.silent)
 
     def saved(self, now: float) -> SavedNode:
-        """Return the state for the next start: good nodes, longest known first."""
+        """Return our node id and the routing table's good nodes, to be reused after a restart."""
         good = [contact.info for contact in self.table if contact.is_good(now)]
         return SavedNode(self.table.own_id, tuple(good[:MAX_SAVED_NODES]))
 
@@ -268,7 +269,7 @@ class Engine:
             "peers": (self.storage.peers.total, config.max_peers),
         }
 
-    # --- answers to us ---------------------------------------------------------------------------------
+    # --- responses to our queries ----------------------------------------------------------------------
 
     def _on_answer(self, sender: SocketAddr, message: krpc.Response | krpc.Error, now: float) -> None:
         transaction = self._client.inflight.take(message.tid, sender, now)
@@ -290,7 +291,7 @@ class Engine:
                 self._outbox.tell(OtherFamilyHeard(tuple(node.addr for node in other)))
         self._registry.ended(transaction.purpose, sender, now)
 
-    # --- upkeep ----------------------------------------------------------------------------------------
+    # --- routing table maintenance ---------------------------------------------------------------------
 
     def _walk_home(self, now: float) -> None:
         is_small = len(self.table) < FEW_CONTACTS
@@ -352,7 +353,7 @@ class Engine:
             effects.append(effect)
         return effects + self._outbox.drain()
 
-    # --- changes ---------------------------------------------------------------------------------------
+    # --- changes of address, network and configuration -------------------------------------------------
 
     def _add_nodes(self, addrs: tuple[SocketAddr, ...], are_bootstrap: bool, now: float) -> None:
         usable = tuple(addr for addr in addrs if addr.is_ipv6 is self._is_v6 and addr.port)
@@ -365,7 +366,10 @@ class Engine:
         self._upkeep.restart(now)
 
     def _moved(self, now: float) -> None:
-        """Report the public address that others see; if its IP is new, update node id (BEP 42) and mode."""
+        """Report our public address after it has changed.
+
+        A new IP address may require a new node id (BEP 42) and a new test of whether others can reach us.
+        """
         host, before = self._vote.host, self._public_host
         if host is None:
             return

@@ -24,15 +24,17 @@ LookupId = NewType("LookupId", int)
 
 
 class Policy(Enum):
-    """When a look-up that reads may stop."""
+    """Determines when a look-up for items or peers stops, and which results it reports."""
 
     FIRST = "first"
     """Stop at the first item with a valid signature, or at the first answer that contains peers."""
     COMPLETE = "complete"
     """Stop when the closest nodes have answered; report the newest item, or all peers."""
     EVERY = "every"
-    """Query as many nodes as a put does, and report every validly signed item whatever its seq. This is meant
-    for items with many writers."""
+    """Query all nodes that a put would reach, and report every validly signed version of the item.
+
+    This is meant for items with many writers, where each node may hold a different version.
+    """
 
 
 class Ending(Enum):
@@ -52,10 +54,12 @@ class WriteOutcome(Enum):
 
     STORED = "stored"
     CONFLICT = "conflict"
-    """The stored item does not have the seq in ``cas``, or has the same seq with another value. Read it again
-    before writing."""
+    """The write conflicts with the stored item, so read the item again before retrying.
+
+    Either ``cas`` did not match, or the stored item has the same sequence number but a different value.
+    """
     NOT_MOST_RECENT = "not_most_recent"
-    """A newer item is stored."""
+    """The nodes rejected the write because they hold an item with a higher sequence number."""
     FAILED = "failed"
 
 
@@ -93,8 +97,8 @@ class GetImmutable(Struct, frozen=True):
 class PutMutable(Struct, frozen=True):
     """Store a signed item at the closest nodes.
 
-    With ``cas``, a node that already has an item replaces it only if that item has this seq. A newer item
-    that is found on the way gives an ``ItemFound``.
+    If ``cas`` is set, a node replaces its stored item only if that item's sequence number equals ``cas``.
+    ``ItemFound`` is emitted if the look-up comes across an item newer than ours.
     """
 
     lookup: LookupId
@@ -110,7 +114,7 @@ class PutImmutable(Struct, frozen=True):
 
 
 class GetPeers(Struct, frozen=True):
-    """Find the peers of an infohash. Each answer with new peers gives a ``PeersFound``."""
+    """Find the peers of an infohash. ``PeersFound`` is emitted for each response that contains new peers."""
 
     lookup: LookupId
     info_hash: Target
@@ -118,7 +122,7 @@ class GetPeers(Struct, frozen=True):
 
 
 class AnnouncePeer(Struct, frozen=True):
-    """Announce ourselves to the nodes closest to an infohash. New peers in answers give a ``PeersFound``.
+    """Announce ourselves to the nodes closest to an infohash, emitting ``PeersFound`` for peers they list.
 
     With ``implied_port`` the nodes store the source port of our datagrams. A peer can dial that port, because
     QUIC shares the socket. ``port`` is our local port, for nodes that do not support the flag.
@@ -129,8 +133,11 @@ class AnnouncePeer(Struct, frozen=True):
     port: int
     implied_port: bool = True
     forwarded: tuple[SocketAddr, ...] = ()
-    """Our port-forwarded addresses. If one matches a DHT node's address family and scope (public or private),
-    the first match's port is announced to that node, with ``implied_port`` off."""
+    """External addresses that a router forwards to us, whose ports are announced instead of the source port.
+
+    Each DHT node gets the port of the first address with that node's IP version and scope (public or
+    private).
+    """
 
 
 class FindNode(Struct, frozen=True):
@@ -161,7 +168,7 @@ class PublicAddressSeen(Struct, frozen=True):
 
 
 class InterfacesChanged(Struct, frozen=True):
-    """Interfaces or addresses changed, so what was learnt about the old network is discarded."""
+    """This machine's network interfaces changed, so the node must measure RTT and public address afresh."""
 
 
 class ProbeConnectivity(Struct, frozen=True):
@@ -169,7 +176,7 @@ class ProbeConnectivity(Struct, frozen=True):
 
 
 class Reconfigure(Struct, frozen=True):
-    """Apply another configuration at once. Stored data and running queries stay, if the new limits allow."""
+    """Apply a new configuration, keeping stored data and running queries as far as the new limits allow."""
 
     config: DhtCoreConfig
 
@@ -186,7 +193,7 @@ Control: TypeAlias = (
 DhtInput: TypeAlias = Datagram | Command | Control
 
 
-# --- effects -------------------------------------------------------------------------------------------
+# --- effects: what the DHT core returns to its caller --------------------------------------------------
 
 
 class SendDatagram(Struct, frozen=True):
@@ -197,9 +204,9 @@ class SendDatagram(Struct, frozen=True):
 
 
 class ItemFound(Struct, frozen=True):
-    """A validly signed item that this look-up has not reported yet.
+    """A look-up found a validly signed mutable item that it has not reported before.
 
-    Except with ``Policy.EVERY``, it is newer than all items before it.
+    Unless the look-up uses ``Policy.EVERY``, each reported item is newer than the previous one.
     """
 
     lookup: LookupId
@@ -208,7 +215,7 @@ class ItemFound(Struct, frozen=True):
 
 
 class ValueFound(Struct, frozen=True):
-    """The value with the requested hash."""
+    """A look-up found the immutable value whose hash was requested."""
 
     lookup: LookupId
     value: Encoded
@@ -216,7 +223,7 @@ class ValueFound(Struct, frozen=True):
 
 
 class PeersFound(Struct, frozen=True):
-    """Peers that this look-up has not reported yet. They are unverified: anybody can announce any address."""
+    """A look-up found new peers for its infohash. Their addresses are unverified and may be fake."""
 
     lookup: LookupId
     peers: tuple[SocketAddr, ...]
@@ -237,7 +244,7 @@ class WriteReport:
 
     @property
     def outcome(self) -> WriteOutcome:
-        """The majority's result. Nodes that did not answer are not counted."""
+        """The overall result of the write, decided by the majority of the nodes that answered."""
         if self.stored > self.conflicts + self.not_most_recent:
             return WriteOutcome.STORED
         if self.conflicts or self.not_most_recent:
@@ -256,11 +263,11 @@ class LookupReport:
     answers: int
     took_s: float
     first_s: float | None
-    """Time until the first item or peer was found."""
+    """Seconds from the start of the look-up to its first item or peer; None if it found nothing."""
     first_depth: int | None
     """Number of hops to the node that had the first item or peer."""
     closest: tuple[NodeInfo, ...]
-    """The nodes that answered, closest first; after a put or an announce, the nodes that accepted it."""
+    """The closest nodes that answered. If any nodes accepted a put or announce, only those are listed."""
     write: WriteReport | None = None
 
 
@@ -295,7 +302,7 @@ class BootstrapWanted(Struct, frozen=True):
 
 
 class OtherFamilyHeard(Struct, frozen=True):
-    """Addresses of nodes of the other IP version; pass them to that version's DHT node with ``AddNodes``."""
+    """A response listed nodes of the other IP version. Send them as ``AddNodes`` to that version's DHT."""
 
     addrs: tuple[SocketAddr, ...]
 

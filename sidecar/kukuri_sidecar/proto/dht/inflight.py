@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.krpc import TID_BYTES
 
 # A query is given up after this time; libtorrent waits 15 s, the Rust crate mainline 2 s.
 DEAD_S = 3.0
-# Maximum number of unanswered queries; the rate limit keeps the actual number below this.
+# Hard limit on the number of unanswered queries. With the default rate limit it is never reached.
 MAX_TRANSACTIONS = 512
 
 
@@ -49,7 +49,7 @@ class Transaction:
 
 
 class InFlight:
-    """All open queries of a node."""
+    """Tracks the queries that we have sent and that still await a response."""
 
     __slots__ = ("_active", "_due", "_open", "_rng", "_serial", "rtt")
 
@@ -66,7 +66,7 @@ class InFlight:
 
     @property
     def active(self) -> int:
-        """Number of queries that are neither answered nor slow: the load that we put on the network now."""
+        """Number of unanswered queries that have not yet passed their first, short timeout."""
         return self._active
 
     def open(self, to: SocketAddr, expected: NodeInfo | None, purpose: object, now: float) -> Transaction:
@@ -91,14 +91,17 @@ class InFlight:
         return transaction
 
     def deadline(self) -> float:
-        """Return when the next query becomes slow or dead."""
+        """Return the time of the next query timeout, or ``inf`` if no query is pending."""
         due = self._due
         while due and not due[0][2].is_open:
             heapq.heappop(due)
         return due[0][0] if due else inf
 
     def expire(self, now: float) -> list[tuple[Transaction, Fate]]:
-        """Return the queries that became slow or dead, in order. Dead ones are closed."""
+        """Return each query whose timeout has passed, with the kind of timeout.
+
+        After its first timeout (SLOW) a query stays pending. After the second (DEAD) it is removed.
+        """
         found = []
         while self.deadline() <= now:
             transaction = heapq.heappop(self._due)[2]
@@ -115,7 +118,7 @@ class InFlight:
     def stretch(self, lag_s: float, grace_s: float) -> None:
         """Extend all timeouts after our process was suspended for ``lag_s``.
 
-        Answers may still wait in the socket, so no query times out for ``grace_s``.
+        A further ``grace_s`` is added, to leave time to read the responses waiting in the socket buffer.
         """
         for transaction in self._open.values():
             transaction.sent_at += lag_s

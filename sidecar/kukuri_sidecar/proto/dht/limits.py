@@ -13,7 +13,8 @@ from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 
 SHORT_S = 1.0
 LONG_S = 10.0
-# Maximum number of destination hosts tracked at once; the global rate limits allow about 1,300 in 10 s.
+# At most this many destination hosts are tracked. That is ample, because the global rate limits let us send
+# to only about 1,300 hosts per 10 s window.
 MAX_HOSTS = 2_048
 # Maximum number of hosts served per 10 s window; queries from further hosts are dropped.
 MAX_SOURCES = 1_024
@@ -21,20 +22,21 @@ MAX_BLOCKED = 1_024
 
 
 class SendLimits:
-    """Limits on our datagrams: a token bucket for all queries, and sliding windows per IP address.
+    """Rate limits for the datagrams that we send.
 
-    The windows count answers too.
+    One token bucket limits all our queries. Sliding windows limit the queries and answers sent to each IP.
     """
 
     __slots__ = ("_bucket", "_config", "_sent", "_sweep_at")
 
     def __init__(self, config: DhtCoreConfig) -> None:
-        self._sent: dict[str, list[float]] = {}  # host -> the times of the last ``host_per_10_s`` datagrams
+        # Maps each IP address to the times at which we sent it our last ``host_per_10_s`` datagrams.
+        self._sent: dict[str, list[float]] = {}
         self._sweep_at = inf
         self.configure(config)
 
     def configure(self, config: DhtCoreConfig) -> None:
-        """Apply new limits. Datagrams already sent still count."""
+        """Apply new rate limits, keeping the record of datagrams already sent to each host."""
         self._config = config
         self._bucket = TokenBucket(config.queries_per_s, config.queries_per_s)
 
@@ -42,17 +44,17 @@ class SendLimits:
         return len(self._sent)
 
     def query_at(self, host: str, now: float) -> float:
-        """Return when a query to ``host`` is allowed: ``now`` or later."""
+        """Return the earliest time, ``now`` or later, at which the rate limits allow a query to ``host``."""
         wait_s = self._bucket.wait_s(now)
         return max(self._host_at(host, now), now + wait_s)
 
     def count_query(self, host: str, now: float) -> None:
-        """Count a query to ``host``, which ``query_at`` must have allowed."""
+        """Charge a query to ``host`` against the rate limits. Check ``query_at`` first."""
         self._bucket.take(now)
         self._count(host, now)
 
     def take_answer(self, host: str, now: float) -> bool:
-        """Say whether an answer may go to ``host`` now, and count it if so."""
+        """Return whether the rate limit for ``host`` allows an answer now; if so, count it as sent."""
         if self._host_at(host, now) > now:
             return False
         self._count(host, now)
@@ -87,7 +89,7 @@ class SendLimits:
 
 
 class ServeLimits:
-    """Limits on answers to others: queries per address in windows of 10 s, and bytes for all together.
+    """Rate limits for serving other nodes: queries per IP address per 10 s, and total response bandwidth.
 
     As in libtorrent, an address that exceeds its limit is ignored for five minutes.
     """
@@ -106,7 +108,7 @@ class ServeLimits:
         self._bytes = TokenBucket(config.serve_bytes_per_s, 3 * config.serve_bytes_per_s)
 
     def take_query(self, host: str, now: float) -> bool:
-        """Say whether to process a query from ``host``, and count it."""
+        """Count a query from ``host``; return False if the rate limits require dropping the query."""
         if now >= self._window_ends:
             self._counts.clear()
             self._window_ends = now + LONG_S
@@ -126,11 +128,11 @@ class ServeLimits:
         return True
 
     def take_bytes(self, size: int, now: float) -> bool:
-        """Say whether an answer of ``size`` bytes is within the budget, and count it if so."""
+        """Deduct ``size`` bytes from the bandwidth budget for answers; return False if too little is left."""
         return self._bytes.take(now, size)
 
     def deadline(self) -> float:
-        """Return when ``sweep`` can remove the counts."""
+        """Return when ``sweep`` must reset the query counts per host; ``inf`` if there are no counts."""
         return self._window_ends if self._counts else inf
 
     def sweep(self) -> None:
@@ -138,5 +140,5 @@ class ServeLimits:
         self._counts = {}
 
     def fill(self) -> tuple[int, int]:
-        """Return (addresses that queried us in the current window, blocked addresses)."""
+        """Return how many IP addresses queried us in the current window, and how many are blocked."""
         return len(self._counts), len(self._blocked)

@@ -25,7 +25,8 @@ MAX_CANDIDATES = 200
 # Maximum number of queries per look-up, so that Sybil nodes cannot prolong it for ever. Without an attack, a
 # look-up needs 90 queries when 60 % of the nodes are dead.
 MAX_QUESTIONS = 250
-MAX_NODES_PER_ANSWER = 20  # the Rust crate mainline sends 20, other implementations 8
+# Use at most this many nodes from one response. The Rust crate mainline sends 20, other implementations 8.
+MAX_NODES_PER_ANSWER = 20
 # Sorts bootstrap nodes, whose ids are not known yet, after all other candidates.
 _UNKNOWN_DISTANCE = 1 << ID_BITS
 
@@ -87,15 +88,21 @@ class Goal:
         self.max_questions = max_questions
         """Maximum number of queries; small for look-ups that only fill the routing table."""
         self.max_k = max(k, max_k)
-        """Stop once this many of the closest nodes answered, even if ``beyond`` or ``regions`` is unmet."""
+        """The look-up always ends once this many of the closest nodes have answered."""
         self.beyond = beyond
-        """Continue until a responder is this far (XOR distance) from the target, to get past Sybil nodes."""
+        """The look-up continues until a node at least this XOR distance from the target has answered.
+
+        This takes the look-up past Sybil nodes, which cluster very close to the target.
+        """
         self.regions = regions
-        """Continue until the answering nodes are in this many /6 networks."""
+        """The look-up continues until nodes in this many different /6 networks have answered."""
 
 
 class Lookup:
-    """One look-up. Call ``advance`` after every change, then check ``is_done`` and ``wake_at``."""
+    """The state of one iterative Kademlia look-up.
+
+    Call ``advance`` after each response or timeout, and at the time ``wake_at``, until ``is_done`` is True.
+    """
 
     __slots__ = (
         "_addrs", "_distances", "_goal", "_networks", "_one_per_network", "_order", "_own_id",
@@ -129,7 +136,7 @@ class Lookup:
     # --- candidates ------------------------------------------------------------------------------------
 
     def add(self, info: NodeInfo, depth: int = 0) -> None:
-        """Add a node that we know or that another node reported."""
+        """Add a node to the candidates that this look-up may query, unless it is our own node."""
         if info.node_id != self._own_id:
             self._add(Candidate(info.addr, info, key_of(info.node_id) ^ self._target_key, depth))
 
@@ -153,9 +160,10 @@ class Lookup:
             self._forget_farthest()
 
     def advance(self, alpha: int, claim: Callable[[str], float], now: float) -> list[Candidate]:
-        """Return the candidates to query now, closest first. The caller must send at once.
+        """Return the candidates that the caller must query now, closest first.
 
-        ``claim`` returns when a host may be queried. If that is now, it also counts the query.
+        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``, and
+        reserve that query if it is allowed now.
         """
         chosen: list[Candidate] = []
         answered = under_way = 0
@@ -184,17 +192,21 @@ class Lookup:
                 under_way += 1
                 self.questions += 1
                 chosen.append(candidate)
-        # If all candidates were queried and none has answered, wait for the slow ones.
+        # Nodes that missed the short timeout keep the look-up open only if no node has answered at all.
         self.is_done = not blocked and (answered > 0 or not self._has_slow())
         return chosen
 
     # --- results of queries ----------------------------------------------------------------------------
 
     def answered(self, candidate: Candidate, info: NodeInfo, nodes: Iterable[NodeInfo]) -> None:
-        """Process an answer, which may be late. The node has the identity ``info`` and reported ``nodes``."""
+        """Mark ``candidate`` as having answered, and add the ``nodes`` from its response as new candidates.
+
+        ``info`` holds the node id given in the response. Late responses are accepted too.
+        """
         self.answers += candidate.state is not QueryState.ANSWERED and not candidate.asked_again
         candidate.state = QueryState.ANSWERED
-        if info != candidate.info:  # a bootstrap node, or a node that changed its id
+        # The id is new to us (a bootstrap node, or a changed id), so re-sort the node by its real distance.
+        if info != candidate.info:
             at = self._order.index(candidate)
             del self._order[at], self._distances[at]
             candidate.info, candidate.distance = info, key_of(info.node_id) ^ self._target_key
@@ -210,17 +222,17 @@ class Lookup:
                 self.add(told, depth)
 
     def slowed(self, candidate: Candidate) -> None:
-        """Mark a candidate that did not answer in time. It may still answer."""
+        """Stop waiting for a candidate that missed the short timeout. A late answer is still accepted."""
         if candidate.state is QueryState.ASKED:
             candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.SLOW
 
     def failed(self, candidate: Candidate) -> None:
-        """Mark a candidate that sent an error, or whose query timed out for good."""
+        """Mark a candidate as failed after an error or its final timeout, unless it has answered before."""
         if candidate.state is not QueryState.ANSWERED:
             candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.FAILED
 
     def reopen(self, candidate: Candidate) -> None:
-        """Record a follow-up query to a node that answered. If it fails, the first answer still counts."""
+        """Record that a node was sent a follow-up query. Its first answer counts even if this query fails."""
         candidate.state = QueryState.ASKED
         candidate.asked_again = True
         self.questions += 1
@@ -230,7 +242,7 @@ class Lookup:
         return [candidate for candidate in self._order if candidate.state is QueryState.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
-        """Return the closest nodes that answered, as many as the goal requires, closest first."""
+        """Return as many of the closest answering nodes as the ``Goal`` requires, closest first."""
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:
@@ -243,9 +255,10 @@ class Lookup:
     # --- internal --------------------------------------------------------------------------------------
 
     def _is_enough(self, latest: Candidate, answered: int, regions: set[str]) -> bool:
-        """Say whether the ``answered`` closest responders, ending with ``latest``, satisfy the goal.
+        """Return whether enough of the closest nodes have answered to satisfy the look-up's ``Goal``.
 
-        If the goal counts IP regions, the region of ``latest`` is added to ``regions``.
+        ``answered`` is the number of these nodes, and ``latest`` is the farthest of them. ``regions``
+        collects their IP regions over successive calls.
         """
         goal = self._goal
         if goal.regions:

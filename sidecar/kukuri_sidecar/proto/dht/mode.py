@@ -1,7 +1,8 @@
 """Decides whether the node answers queries: always, never, or once it has proved to be reachable.
 
-A node behind a NAT that acts as a server slows the network down for everybody. So ``auto`` starts read-only
-(BEP 43) and serves after ten minutes, if nodes in three networks that we never wrote to have sent us queries.
+A server behind a NAT slows the DHT down for everybody. So in ``auto`` mode the node starts read-only (BEP
+43). It becomes a server after ten minutes if it has received unsolicited queries from three different
+networks.
 """
 
 from __future__ import annotations
@@ -11,12 +12,12 @@ from kukuri_sidecar.proto.dht.subnets import network_of
 
 UP_S = 600.0
 MIN_STRANGERS = 3
-# Maximum number of remembered networks that we sent to; the least recently contacted is evicted.
+# We remember at most this many networks that we sent datagrams to, evicting the least recently contacted.
 MAX_CONTACTED = 2_048
 
 
 class ModeKeeper:
-    """Decides whether the node answers queries. Methods that may change ``is_serving`` say if they did."""
+    """Decides whether our DHT node answers queries, and stores the decision in ``is_serving``."""
 
     __slots__ = ("_contacted", "_mode", "_strangers", "_up_at", "is_serving")
 
@@ -28,7 +29,7 @@ class ModeKeeper:
         self.is_serving = mode == "server"
 
     def configure(self, mode: Mode, now: float) -> bool:
-        """Apply another mode; say whether ``is_serving`` changed."""
+        """Switch to ``mode``; return whether that changed ``is_serving``."""
         if mode == self._mode:
             return False
         self._mode = mode
@@ -48,7 +49,8 @@ class ModeKeeper:
     def contacted(self, host: str) -> None:
         """Remember that we sent a datagram to ``host``.
 
-        A NAT then lets its datagrams in, so queries from there no longer prove that we are reachable.
+        Sending opens our NAT for that host, so later queries from its network do not prove that we are
+        reachable.
         """
         if self._mode == "auto" and not self.is_serving:
             network = network_of(host)
@@ -61,7 +63,7 @@ class ModeKeeper:
         return len(self._contacted)
 
     def asked_by(self, host: str, now: float) -> bool:
-        """Count a query from ``host``; say whether ``is_serving`` changed."""
+        """Record a query from ``host`` as evidence of being reachable; return True if we become a server."""
         if self._up_at is None:
             self._up_at = now
         if self._mode != "auto" or self.is_serving:

@@ -13,7 +13,8 @@ from kukuri_sidecar.wire.ids import Target
 
 SAMPLES = 32  # the estimate uses this many look-ups, for a standard deviation of about 6 %
 MIN_RESPONDERS = 8
-# Network size assumed until the first estimate, so that a new node does not write to too many nodes.
+# The DHT is assumed to have this many nodes until there is an estimate. Assuming too few would make honest
+# nodes look like Sybils and cause needless extra writes.
 ASSUMED_NODES = 1_000_000
 
 
@@ -27,7 +28,10 @@ class NetworkSize:
         self._samples: dict[Target, float] = {}
 
     def observe(self, target: Target, distances: Sequence[int]) -> None:
-        """Add a size sample from the ascending distances of a look-up's closest nodes, if at least 8."""
+        """Add a network size sample, computed from how close a look-up's closest nodes are to ``target``.
+
+        ``distances`` must be ascending. Look-ups with fewer than ``MIN_RESPONDERS`` distances are ignored.
+        """
         if len(distances) < MIN_RESPONDERS:
             return
         squares = sum(i * i for i in range(1, len(distances) + 1))
@@ -43,5 +47,5 @@ class NetworkSize:
         return round(sorted(self._samples.values())[(len(self._samples) - 1) // 2]) if self._samples else None
 
     def expected_distance(self, rank: int) -> int:
-        """Return the distance at which the ``rank``-th closest node of an honest network is expected."""
+        """Return the expected XOR distance of a target's ``rank``-th closest node, if ids are random."""
         return rank * (1 << ID_BITS) // ((self.nodes or ASSUMED_NODES) + 1)

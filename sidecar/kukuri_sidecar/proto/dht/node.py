@@ -39,10 +39,10 @@ from kukuri_sidecar.wire.krpc_encode import encode
 
 
 class DhtCore:
-    """A node of the Mainline DHT for one address family: ``Core[DhtInput, DhtEffect]``.
+    """The sans-IO state machine of a Mainline DHT node for one address family.
 
-    ``bootstrap`` lists the addresses to query when no other nodes are known; other addresses than the usual
-    ones make a separate network. The cores of both address families may share one ``storage``.
+    ``bootstrap`` lists the addresses to query when no other nodes are known, so it determines whether we join
+    the public DHT or a private one. The IPv4 and IPv6 nodes may share one ``storage``.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class DhtCore:
                 return _encoded(self._engine.command(event, now))
 
     def deadline(self) -> float:
-        """Return the next time at which ``on_deadline`` must run. For a new core it is in the past."""
+        """Return when ``on_deadline`` must next run. The first deadline is due at once, to bootstrap."""
         return self._engine.deadline()
 
     def on_deadline(self, now: float) -> list[DhtEffect]:
@@ -101,7 +101,7 @@ class DhtCore:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the hosts that timed out since any node last answered."""
+        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
         return self._engine.silent_hosts
 
     def status(self, now: float) -> DhtStatus:

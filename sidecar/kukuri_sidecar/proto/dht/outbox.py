@@ -1,4 +1,4 @@
-"""Queue in which the parts of a DHT node collect effects: messages to send and notices for its owner."""
+"""Queue of a DHT node's output: KRPC messages to send, and notifications for the code that drives it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Outgoing: TypeAlias = SendMessage | Notice
 
 
 class EngineOutbox:
-    """Effects in the order in which they were added."""
+    """A FIFO queue of the messages and notifications that the DHT node has produced."""
 
     __slots__ = ("_effects",)
 
@@ -28,7 +28,7 @@ class EngineOutbox:
         self._effects: list[Outgoing] = []
 
     def send(self, to: SocketAddr, message: Query | Response | Error) -> None:
-        """Add a message to send."""
+        """Queue a KRPC message to be sent to the address ``to``."""
         self._effects.append(SendMessage(to, message))
 
     def tell(self, notice: Notice) -> None:
@@ -36,6 +36,6 @@ class EngineOutbox:
         self._effects.append(notice)
 
     def drain(self) -> list[Outgoing]:
-        """Remove and return all effects."""
+        """Remove and return all queued messages and notifications, oldest first."""
         effects, self._effects = self._effects, []
         return effects

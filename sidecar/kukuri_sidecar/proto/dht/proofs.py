@@ -13,7 +13,7 @@ PROVEN_S = 600.0  # an address stays validated for the lifetime of a write token
 
 
 class ValidatedAddresses:
-    """Recently validated addresses. Those in the routing table are not repeated here."""
+    """Source addresses recently proved not to be spoofed. Routing table contacts need no entry here."""
 
     __slots__ = ("_proven",)
 
@@ -24,13 +24,13 @@ class ValidatedAddresses:
         return len(self._proven)
 
     def add(self, addr: SocketAddr, now: float) -> None:
-        """Record that ``addr`` is validated."""
+        """Treat ``addr`` as validated (not spoofed) for the next ``PROVEN_S`` seconds."""
         self._proven.pop(addr, None)
         self._proven[addr] = now + PROVEN_S
         if len(self._proven) > MAX_PROVEN:
             del self._proven[next(iter(self._proven))]
 
     def holds(self, addr: SocketAddr, now: float) -> bool:
-        """Say whether ``addr`` was validated in the last ten minutes."""
+        """Return whether ``addr`` was validated in the last ten minutes."""
         expires_at = self._proven.get(addr)
         return expires_at is not None and now < expires_at

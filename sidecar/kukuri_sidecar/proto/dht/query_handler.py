@@ -1,9 +1,11 @@
 """Handling of inbound queries: rate limits, amplification limits and the pings that validate the sender.
 
-The source address of a query may be forged. Until it is validated, an answer has at most three times the
-bytes of the query. If an item does not fit, the node pings the sender first and sends the item after the
-pong. Read-only nodes do not answer pings. They learn only that there is an item; if they are sidecars, they
-repeat the query with the token, which validates the address.
+The source address of a query may be forged. Until the address is validated, our answer has at most three
+times the bytes of the query. If the requested item does not fit, we ping the sender and send the item after
+the pong.
+
+Read-only nodes do not answer pings, so we tell them only that the item exists. A read-only sidecar then
+repeats its query with our write token, which validates its address.
 """
 
 from __future__ import annotations
@@ -26,13 +28,13 @@ from kukuri_sidecar.wire.compact import NodeInfo
 PING_BYTES = 67
 # Maximum number of queries whose answers wait until the sender's address is validated.
 MAX_HELD = 64
-# Maximum number of query senders pinged at once as candidates for the routing table.
+# We ping nodes that query us before adding them to the routing table, at most this many at a time.
 MAX_VERIFYING = 16
 
 
 @dataclass(slots=True)
 class Held:
-    """Tags an address validation ping. After the pong, ``query`` is answered without amplification limit."""
+    """A query whose answer is postponed until its sender proves its address by replying to our ping."""
 
     query: krpc.Query
 
@@ -73,7 +75,10 @@ class QueryHandler:
         self._verifying: dict[SocketAddr, None] = {}
 
     def take(self, sender: SocketAddr, query: krpc.Query, size: int, now: float) -> bool:
-        """Answer a query of ``size`` bytes; return whether to ping its sender for the routing table."""
+        """Answer an inbound query that was ``size`` bytes long.
+
+        Returns True if the sender could join the routing table but still has to be pinged first.
+        """
         if not self._hears(sender, now):
             return False
         info = NodeInfo(query.sender_id, sender)
@@ -93,7 +98,8 @@ class QueryHandler:
             room -= PING_BYTES
         else:
             room -= self._send(sender, answer, now)
-        # Ping a sender only once, and only if the ping still fits the amplification limit.
+        # Skip the ping if the sender is read-only, is a contact or is being pinged already, or if the ping
+        # would exceed the amplification limit.
         if not may_enter or room < PING_BYTES:
             return False
         can_be_tried = len(self._verifying) < MAX_VERIFYING and self._table.has_place(info)
@@ -109,7 +115,10 @@ class QueryHandler:
             self._send(sender, answer, now)
 
     def ended(self, purpose: object, answered_by: SocketAddr | None, now: float) -> None:
-        """Process the result of a ping; ``answered_by`` is None after a timeout."""
+        """Finish a ping to a node that queried us. If the node replied, send any answer postponed for it.
+
+        ``answered_by`` is None if the ping timed out.
+        """
         match purpose:
             case Verify(addr):
                 self._verifying.pop(addr, None)
@@ -148,7 +157,7 @@ class QueryHandler:
         return True
 
     def _send(self, sender: SocketAddr, answer: QueryAnswer, now: float) -> int:
-        """Send the answer if the rate limits allow; return an upper bound of its size, or 0 if dropped."""
+        """Send the answer if the rate limits allow it; return ``answer.size`` if it was sent, otherwise 0."""
         is_affordable = self.limits.take_bytes(answer.size, now)
         if is_affordable and self._client.limits.take_answer(sender.host, now):
             self._counters.requests_served += 1

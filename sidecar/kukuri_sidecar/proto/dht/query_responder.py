@@ -1,6 +1,6 @@
-"""Builds the answers to queries, within a given number of bytes.
+"""Builds the answers to inbound DHT queries, each within a size limit that the caller sets.
 
-``limits`` has the rate limits, ``proofs`` the validated addresses; ``query_handler`` applies both.
+Rate limiting and address validation are left to the module ``query_handler``.
 """
 
 from __future__ import annotations
@@ -20,12 +20,13 @@ from kukuri_sidecar.wire.ids import DHT_ID_BYTES, Target
 from kukuri_sidecar.wire.krpc import ErrorCode, Response, Want
 from kukuri_sidecar.wire.mutable_item import immutable_target
 
-# libtorrent has the same limit, and about this many peers fit into one datagram.
+# About this many peers fit into one response datagram. libtorrent uses the same limit.
 MAX_PEERS_PER_ANSWER = 100
-SAMPLE_INTERVAL_S = 21_600  # the maximum of BEP 51, because our storage changes slowly
+# We ask crawlers to wait this long between infohash samples (BEP 51's maximum), as our data changes slowly.
+SAMPLE_INTERVAL_S = 21_600
 
-# Bencoded sizes of an answer's fields in bytes, including keys and delimiters.
-# Size of d1:rd2:id20:<20>e1:t<n>:<tid>1:y1:re, not counting <n> and <tid> (the transaction id).
+# The constants below are the bencoded sizes of a response's fields in bytes, including keys and delimiters.
+# _BASE covers d1:rd2:id20:<20>e1:t<n>:<tid>1:y1:re, without the transaction id <tid> and its length <n>.
 _BASE = 44
 _TOKEN = 7 + 2 + TOKEN_BYTES
 _IP, _IP6 = 4 + 2 + PEER_BYTES, 4 + 3 + PEER6_BYTES
@@ -56,20 +57,20 @@ class QueryAnswer(NamedTuple):
 
 
 class _Parts:
-    """Counts the space that is left for optional fields."""
+    """Tracks how many bytes are left for the optional fields of a response."""
 
     def __init__(self, room: int) -> None:
         self.room = room
 
     def fits(self, size: int) -> bool:
-        """Say whether a field of ``size`` bytes fits; if so, reserve its space."""
+        """Return whether a field of ``size`` bytes fits; if so, reserve its space."""
         if size > self.room:
             return False
         self.room -= size
         return True
 
     def places(self, each: int, most: int) -> int:
-        """Return how many entries of a list fit. Reserve the space of the actual entries with ``fits``."""
+        """Return how many entries of ``each`` bytes still fit, up to ``most``. No space is reserved."""
         return max(0, min(most, self.room // each))
 
 
@@ -89,7 +90,7 @@ class QueryResponder:
         self._tokens = Tokens(rng)
 
     def proves(self, args: krpc.Args, host: str, now: float) -> bool:
-        """Say whether the query has a valid token, which proves that ``host`` is not forged."""
+        """Return whether the query has a token that we issued to ``host``, which rules out spoofing."""
         match args:
             case krpc.AnnouncePeerQuery(info_hash, _, _, token):
                 return self._tokens.is_valid(token, host, info_hash, now)
@@ -105,7 +106,7 @@ class QueryResponder:
     def answer(
         self, query: krpc.Query, sender: SocketAddr, budget: int, has_token: bool, now: float
     ) -> QueryAnswer:
-        """Answer ``query`` in at most ``budget`` bytes. ``has_token`` is the result of ``proves``."""
+        """Build an answer of at most ``budget`` bytes. ``has_token`` means the query's token is valid."""
         args = query.args
         parts = _Parts(budget - _base(query.tid))
         response = Response(query.tid, self._table.own_id)
@@ -135,7 +136,7 @@ class QueryResponder:
         version = krpc.VERSION if parts.fits(_VERSION) else None
         return QueryAnswer(response._replace(ip=ip, version=version), budget - parts.room, is_withheld)
 
-    # --- storing ---------------------------------------------------------------------------------------
+    # --- storing puts and announces --------------------------------------------------------------------
 
     def _store(
         self,
@@ -156,10 +157,14 @@ class QueryResponder:
             case krpc.PutImmutableQuery(value, _):
                 return storage.items.put_immutable(immutable_target(value), value, own_id, now)
 
-    # --- parts of answers, most important first --------------------------------------------------------
+    # --- adding optional fields to a response ----------------------------------------------------------
 
     def _with_nodes(self, response: Response, parts: _Parts, target: Target, want: Want) -> Response:
-        """Add the nodes closest to ``target``. A request for the other address family gets an empty list."""
+        """Add our closest contacts to ``target`` to the response.
+
+        This node knows contacts of only one IP version, so a request for the other version gets an empty
+        list.
+        """
         own = Want.NODES6 if self._is_v6 else Want.NODES
         want = want or own
         own_nodes = other_nodes = None
@@ -176,9 +181,9 @@ class QueryResponder:
     def _with_peers(
         self, response: Response, parts: _Parts, args: krpc.GetPeersQuery, sender: SocketAddr, now: float
     ) -> Response:
-        """Add the token, then nodes in half of the space, then peers in the rest.
+        """Add a write token, the closest nodes and the stored peers to a ``get_peers`` response.
 
-        BEP 32 requires nodes in every answer.
+        BEP 32 requires nodes in every response, so nodes get up to half of the space and peers get the rest.
         """
         response = self._with_token(response, parts, args.info_hash, sender, now)
         kept, parts.room = parts.room // 2, parts.room - parts.room // 2
@@ -210,7 +215,7 @@ class QueryResponder:
 
 
 def refuse(tid: bytes, code: ErrorCode, text: str, sender: SocketAddr) -> QueryAnswer:
-    """Return an error answer."""
+    """Build the KRPC error that rejects the query with transaction id ``tid``."""
     return QueryAnswer(krpc.Error(tid, code, text, sender), _base(tid) + len(text) + _IP6 + _VERSION)
 
 
@@ -221,9 +226,9 @@ def _base(tid: bytes) -> int:
 def _with_item(
     response: Response, parts: _Parts, stored: StoredItem, known_seq: int | None
 ) -> tuple[Response, bool]:
-    """Add the stored item, or only its seq if the item is too large or the requester already has it.
+    """Return (the response with the stored item added, whether the item was left out for lack of space).
 
-    Also returns whether the item was withheld because it did not fit.
+    Only the sequence number is added if the item does not fit or the requester already has the item.
     """
     item, value_size = stored.item, _VALUE + len(stored.value)
     if item is None:

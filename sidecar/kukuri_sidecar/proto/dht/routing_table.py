@@ -1,9 +1,10 @@
-"""The routing table (BEP 5): contacts in buckets by the length of the prefix that they share with our id.
+"""The routing table (BEP 5), which groups contacts into buckets by the id prefix that they share with us.
 
-Only nodes that have answered us become contacts. A bucket holds 8; the four farthest hold 128, 64, 32 and 16,
-as in libtorrent, because every look-up starts there. In a full bucket a new node replaces only a failing
-contact, one that violates BEP 42 when the new node does not, or a much slower one. Other nodes are kept as
-spares.
+Only nodes that have answered us become contacts. A bucket holds 8 contacts, except that the four farthest
+hold 128, 64, 32 and 16, as in libtorrent, because look-ups start there.
+
+In a full bucket, a new node can replace a contact that is failing, is much slower, or violates BEP 42 while
+the new node complies. Otherwise the new node goes into the bucket's replacement cache, as a "spare".
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ SLOW_S = 0.3
 
 
 class Contact:
-    """A node that has answered us."""
+    """A routing table entry: a DHT node that has answered one of our queries."""
 
     __slots__ = ("check_at", "failures", "info", "rtt_s")
     is_secure = True
@@ -46,19 +47,19 @@ class Contact:
         """The time at which the contact becomes questionable (BEP 5) and is pinged."""
 
     def is_good(self, now: float) -> bool:
-        """Say whether the node answered in the last 15 minutes and has not timed out since."""
+        """Return whether the node answered in the last 15 minutes and has not timed out since."""
         return not self.failures and now < self.check_at
 
 
 class InsecureContact(Contact):
-    """A contact whose id violates BEP 42. This is a subclass because a flag costs 16 bytes per contact."""
+    """A contact whose id violates BEP 42. Using a subclass instead of a flag saves 16 bytes per contact."""
 
     __slots__ = ()
     is_secure = False
 
 
 class RoutingTable:
-    """Kademlia routing table of up to 160 buckets: 240 contacts in the first four together, then 8 each."""
+    """Kademlia routing table. The four farthest buckets hold 128, 64, 32 and 16 contacts, the others 8."""
 
     __slots__ = ("_buckets", "_contacts_per_host", "_own_key", "_spares", "own_id")
 
@@ -66,7 +67,8 @@ class RoutingTable:
         self.own_id = own_id
         self._own_key = key_of(own_id)
         self._contacts_per_host = contacts_per_host
-        self._buckets: list[list[Contact]] = []  # index: the number of leading bits shared with our id
+        # Bucket i holds the contacts whose ids share exactly i leading bits with our id.
+        self._buckets: list[list[Contact]] = []
         # The replacement caches: bucket index -> spare nodes, newest last. Empty caches are removed.
         self._spares: dict[int, tuple[NodeInfo, ...]] = {}
 
@@ -77,7 +79,7 @@ class RoutingTable:
         return chain.from_iterable(self._buckets)
 
     def find(self, info: NodeInfo) -> Contact | None:
-        """Return the contact with this id at this address."""
+        """Return the contact with the node id and address in ``info``, or None."""
         index = self._index(info.node_id)
         if index < len(self._buckets):
             for contact in self._buckets[index]:
@@ -120,7 +122,7 @@ class RoutingTable:
         self._drop_spare(index, info)
 
     def hear(self, info: NodeInfo) -> bool:
-        """Put an unverified node into the replacement cache; return True if it should be pinged."""
+        """Put a node that queried us into the replacement cache; return whether its bucket has room."""
         bucket = self._bucket_of_stranger(info.node_id)
         if bucket is None:
             return False
@@ -128,12 +130,15 @@ class RoutingTable:
         return _has_place(bucket) and self._admits(bucket, info)
 
     def has_place(self, info: NodeInfo) -> bool:
-        """Say whether the node is not a contact yet and its bucket could take it. Nothing is stored."""
+        """Return whether the node is new to the routing table and its bucket has room for it."""
         bucket = self._bucket_of_stranger(info.node_id)
         return bucket is not None and _has_place(bucket) and self._admits(bucket, info)
 
     def fail(self, info: NodeInfo, now: float) -> None:
-        """Count a timeout. Remove the contact after three in a row, or at once if it has a replacement."""
+        """Record that a query to this node timed out.
+
+        The node is removed after ``MAX_FAILURES`` timeouts in a row, or at once if a replacement is cached.
+        """
         index, contact = self._index(info.node_id), self.find(info)
         self._drop_spare(index, info)
         if contact is not None:
@@ -143,7 +148,7 @@ class RoutingTable:
                 self._buckets[index].remove(contact)
 
     def forget(self, info: NodeInfo) -> None:
-        """Remove ``info``, because another node answers at its address."""
+        """Remove a contact. Call this when a node with a different id has answered at its address."""
         contact = self.find(info)
         if contact is not None:
             self._buckets[self._index(info.node_id)].remove(contact)
@@ -156,7 +161,7 @@ class RoutingTable:
         for contact in contacts:
             self.confirm(contact.info, now, contact.rtt_s)
 
-    # --- queries ---------------------------------------------------------------------------------------
+    # --- reading the table -----------------------------------------------------------------------------
 
     def closest(self, key: int, count: int) -> list[Contact]:
         """Return up to ``count`` contacts, closest to ``key`` first; those that timed out come last."""
@@ -184,9 +189,10 @@ class RoutingTable:
         return None
 
     def sparse_prefix(self) -> int | None:
-        """Return the farthest bucket that is less than half full and needs a refresh; None if there is none.
+        """Return the index of the farthest bucket with fewer than ``BUCKET_SIZE / 2`` contacts, or None.
 
-        The nearest bucket does not count, because few nodes are that close to us.
+        The nearest bucket is skipped, because too few nodes are that close to our id for a refresh to fill
+        it.
         """
         for index, bucket in enumerate(self._buckets[:-1]):
             if 2 * len(bucket) < BUCKET_SIZE:
@@ -199,10 +205,10 @@ class RoutingTable:
         return shared_bits(self._own_key, key_of(node_id))
 
     def _groups(self, key: int) -> Iterator[list[Contact]]:
-        """Yield all contacts in groups, each of which is entirely closer to ``key`` than the next.
+        """Yield all contacts in groups, so that each group is entirely closer to ``key`` than the next.
 
-        First come the contacts that share more bits with the key than our id does, then all contacts nearer
-        to us, which share exactly as many bits as our id, then the buckets that share fewer and fewer.
+        The first group is the bucket that ``key`` falls into. The second is all buckets with a higher index,
+        combined. The buckets with a lower index follow one by one, in descending order.
         """
         index = shared_bits(self._own_key, key)
         if index < len(self._buckets):
@@ -211,10 +217,11 @@ class RoutingTable:
         yield from reversed(self._buckets[:index])
 
     def _admits(self, bucket: list[Contact], info: NodeInfo) -> bool:
-        """Say whether the limits per network and per address allow ``info``.
+        """Return whether the limits on contacts per network and per IP address allow adding this node.
 
-        An address may have eight contacts that comply with BEP 42, otherwise one. A node that is not admitted
-        must not be pinged for the table either: two such nodes would ping each other for ever.
+        The limit per IP is ``contacts_per_host``, or one if the node's id violates BEP 42. Do not ping a
+        rejected node to verify it: two nodes that reject each other would answer each ping with a new ping
+        for ever.
         """
         host, count = info.addr.host, 0
         if _is_crowded(bucket, host):
@@ -225,7 +232,7 @@ class RoutingTable:
         return count < (self._contacts_per_host if is_secure(info.node_id, host) else 1)
 
     def _bucket_of_stranger(self, node_id: DhtNodeId) -> list[Contact] | None:
-        """Return the bucket to which the id belongs; None if it is our own id or a contact's."""
+        """Return the bucket for a new node id; None if the id is our own or already in the routing table."""
         index = self._index(node_id)
         bucket = self._buckets[index] if index < len(self._buckets) else []
         is_known = index == ID_BITS or any(contact.info.node_id == node_id for contact in bucket)
@@ -249,7 +256,7 @@ def _size(index: int) -> int:
 
 
 def _is_crowded(bucket: list[Contact], host: str) -> bool:
-    """Say whether ``bucket`` already has a contact in the public /24 or /64 of ``host``.
+    """Return whether ``bucket`` already has a contact in the public /24 or /64 of ``host``.
 
     libtorrent has the same rule: restrict_routing_ips.
     """
@@ -264,7 +271,7 @@ def _has_place(bucket: list[Contact]) -> bool:
 
 
 def _loser(contacts: list[Contact], newcomer: Contact) -> Contact | None:
-    """Return the contact that ``newcomer`` replaces, or None.
+    """Return the contact to evict from a full bucket in favour of ``newcomer``, or None to keep them all.
 
     First choice is the contact with most timeouts, then a BEP 42 violator, then a much slower contact.
     """

@@ -1,11 +1,11 @@
-"""Adaptive query timeout, from the round-trip times of all answers (RFC 6298).
+"""Adaptive query timeout, computed from the round-trip times of all answers (RFC 6298).
 
-The answers to parallel queries arrive sorted, the slowest last. With the gains of RFC 6298, which are made
-for one sample per round trip, the estimate would depend on little but those last ones. So the gains are
-smaller, as in RFC 7323 appendix G.
+RFC 6298 assumes one sample per round trip, but parallel queries yield many samples, with the slowest arriving
+last. The RFC's smoothing gains would let those slow samples dominate, so we use smaller gains, as in RFC 7323
+appendix G.
 
-mainline and bittorrent-dht have a fixed timeout of 2 s, which every dead node costs in full. In a simulation
-of 10,000 nodes with 10-20 % dead, the adaptive timeout finished look-ups in 0.6 s instead of more than 2 s.
+The libraries mainline and bittorrent-dht wait a fixed 2 s for every dead node. In a simulation of 10,000
+nodes with 10-20 % dead, the adaptive timeout cut look-ups from more than 2 s to 0.6 s.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class RttEstimator:
         self.reset()
 
     def reset(self) -> None:
-        """Forget all samples, because the network has changed."""
+        """Discard all RTT samples. Call this when this machine has moved to another network."""
         self._samples = 0
         self._rtt_s = self._variation_s = 0.0
 

@@ -42,7 +42,7 @@ def crc32c(data: bytes) -> int:
 
 
 def is_secure(node_id: DhtNodeId, host: str) -> bool:
-    """Say whether BEP 42 allows ``node_id`` at ``host``. Local addresses allow any id."""
+    """Return whether BEP 42 allows ``node_id`` at ``host``. Local addresses allow any id."""
     prefix = int.from_bytes(node_id[:3], "big") >> 24 - BOUND_BITS
     return is_local(host) or prefix == _bound_prefix(host, node_id[-1])
 

@@ -1,7 +1,7 @@
 """Storage for other nodes: items (BEP 44) for two hours, announced peers (BEP 5) for half an hour.
 
-Both stores have a maximum number of entries. When one is full, it evicts the entry farthest from our id,
-because nodes closer to it store it as well.
+A full store evicts the entry whose key is farthest from our node id, because nodes closer to that key also
+hold a copy.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class ItemStore:
         self._items = {target: stored for target, stored in self._items.items() if now < stored.expires_at}
 
     def shrink(self, limit: int, own_id: DhtNodeId) -> None:
-        """Apply another limit. The items farthest from our id are removed first."""
+        """Set a new item limit and evict any excess items, starting with those farthest from our node id."""
         self.limit = limit
         while len(self._items) > limit:
             del self._items[_farthest(self._items, own_id)]
@@ -96,7 +96,7 @@ class ItemStore:
 
 
 class PeerStore:
-    """Announced peers by infohash."""
+    """Stores the peers that other nodes have announced to us, keyed by infohash."""
 
     __slots__ = ("_peers", "_total", "max_infohashes", "max_peers", "max_peers_per_infohash")
 
@@ -113,13 +113,16 @@ class PeerStore:
 
     @property
     def total(self) -> int:
-        """Number of peers of all infohashes."""
+        """Total number of stored peers, summed over all infohashes."""
         return self._total
 
     def announce(
         self, info_hash: Target, peer: SocketAddr, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Store ``peer``, or return an error code. At the peer limit, evict the infohash's oldest peer."""
+        """Store ``peer`` under ``info_hash``; return an error code if there is no room for a new infohash.
+
+        If a limit on the number of peers is reached, the oldest peer of this infohash is evicted.
+        """
         if info_hash not in self._peers:
             while len(self._peers) >= self.max_infohashes or self._total >= self.max_peers:
                 if not self._peers or not self._lose_farthest(info_hash, own_id):
@@ -136,7 +139,7 @@ class PeerStore:
         return None
 
     def peers(self, info_hash: Target, count: int, rng: Rng, now: float) -> list[SocketAddr]:
-        """Return up to ``count`` random peers."""
+        """Return a random sample of up to ``count`` unexpired peers of ``info_hash``."""
         peers = self._peers.get(info_hash)
         if not peers:
             return []
@@ -159,7 +162,7 @@ class PeerStore:
     def shrink(
         self, max_infohashes: int, max_peers_per_infohash: int, max_peers: int, own_id: DhtNodeId
     ) -> None:
-        """Apply other limits. The farthest infohashes and the oldest peers are removed first."""
+        """Set new limits, evicting the oldest peers and the infohashes farthest from our id to meet them."""
         self.max_infohashes = max_infohashes
         self.max_peers_per_infohash = max_peers_per_infohash
         self.max_peers = max_peers
@@ -179,7 +182,7 @@ class PeerStore:
 
 
 class Storage:
-    """The item store, the peer store and their expiry timer. The IPv4 and IPv6 nodes may share them."""
+    """Holds the items and peers that we store for others. Our IPv4 and IPv6 nodes may share one instance."""
 
     __slots__ = ("_sweep_at", "items", "peers")
 
@@ -189,11 +192,11 @@ class Storage:
         self._sweep_at = inf
 
     def touched(self, now: float) -> None:
-        """Schedule a sweep, because something was stored."""
+        """Schedule the removal of expired entries. Call this whenever an item or peer is stored."""
         self._sweep_at = min(self._sweep_at, now + SWEEP_S)
 
     def configure(self, config: DhtCoreConfig, own_id: DhtNodeId) -> None:
-        """Apply new limits."""
+        """Apply the storage limits in ``config``, evicting entries that no longer fit."""
         self.items.shrink(config.max_items, own_id)
         self.peers.shrink(config.max_infohashes, config.max_peers_per_infohash, config.max_peers, own_id)
 

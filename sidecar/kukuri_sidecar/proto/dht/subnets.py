@@ -12,11 +12,12 @@ import ipaddress
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # first byte of the IPv6 unique local range fc00::/7
-_REGION_BITS = 2  # bits dropped from the first octet to get the /6, as in the Rust crate mainline
+# Dropping this many bits from an IPv4 address's first octet gives its /6 (as in the Rust crate mainline).
+_REGION_BITS = 2
 
 
 def is_local(host: str) -> bool:
-    """Say whether ``host`` (a canonical literal) is private, link-local or loopback, as defined in BEP 42."""
+    """Return whether ``host`` (a canonical IP literal) is private, link-local or loopback (BEP 42)."""
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return ip.is_loopback or ip.is_link_local or ip.packed[0] & 0xFE == _UNIQUE_LOCAL
@@ -26,7 +27,7 @@ def is_local(host: str) -> bool:
 
 
 def is_usable(host: str) -> bool:
-    """Say whether ``host`` is a unicast address outside 0.0.0.0/8, ``::`` and the IPv4-mapped range."""
+    """Return whether ``host`` is a unicast address outside 0.0.0.0/8, ``::`` and the IPv4-mapped range."""
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return not (ip.is_multicast or ip.is_unspecified or ip.ipv4_mapped)
@@ -34,14 +35,14 @@ def is_usable(host: str) -> bool:
 
 
 def network_of(host: str) -> str:
-    """Return the /24 or /64 of ``host``, which one customer usually controls."""
+    """Return the /24 (IPv4) or /64 (IPv6) of ``host``: the block that one ISP customer usually controls."""
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:19]
     return host.rpartition(".")[0]
 
 
 def region_of(host: str) -> str:
-    """Return the /6 (IPv4) or /32 (IPv6) of ``host``. Hardly any attacker has addresses in many of them."""
+    """Return the /6 (IPv4) or /32 (IPv6) of ``host``. Few attackers have addresses in many such blocks."""
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:9]
     return str(int(host.split(".", 1)[0]) >> _REGION_BITS)

@@ -27,7 +27,8 @@ from kukuri_sidecar.wire.ids import Target
 from kukuri_sidecar.wire.mutable_item import MutableItem, immutable_target, mutable_target
 
 MAX_PEERS_PER_LOOKUP = 1_000
-# Maximum number of reported versions of one item; its author could store a different version at every node.
+# A look-up reports at most this many versions of a mutable item. The limit is needed because the item's
+# author could store a different version at every node.
 MAX_VARIANTS_PER_LOOKUP = 64
 
 
@@ -38,22 +39,22 @@ class Task(Protocol):
     is_writing: bool
     """Whether the closest nodes will be asked to store something."""
     is_satisfied: bool
-    """Whether the policy allows the look-up to end now."""
+    """Whether the look-up has found what was requested and may end before reaching the closest nodes."""
 
     def question(self) -> krpc.Args:
         """Return the query that the look-up sends to each node."""
         ...
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return another query for a node that answered but withheld its item; usually None."""
+        """Return a follow-up query if the response shows that the node has the item but did not send it."""
         ...
 
     def read(self, candidate: Candidate, response: krpc.Response) -> Notice | None:
-        """Process an answer; return a notice if it contains an item or peers not reported before."""
+        """Return an event with the response's item or peers, or None if the response contains nothing new."""
         ...
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the write for one of the closest nodes; None if there is none or the node sent no token."""
+        """Return the put or announce query for ``candidate``; None if we only read or have no write token."""
         ...
 
 
@@ -72,13 +73,13 @@ class WalkTask:
         return krpc.FindNodeQuery(self.target, self._want)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """Return None: one query per node is enough."""
+        """Return None, because a ``find_node`` response never needs a follow-up query."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> None:
-        """Report nothing: the look-up itself collects the nodes."""
+        """Return None, because a ``find_node`` response has no items or peers to report."""
 
     def write(self, candidate: Candidate) -> None:
-        """Return None: this task stores nothing."""
+        """Return None, because a ``find_node`` look-up does not end with a put or an announce."""
 
 
 class ItemTask:
@@ -111,23 +112,25 @@ class ItemTask:
             self._key, self._salt = command.item.public_key, command.item.salt
             self._known_seq, self._policy = command.item.seq, Policy.COMPLETE
         self._best = self._put
-        self._variants: dict[tuple[int, Encoded], None] = {}  # reported (seq, value) pairs, for Policy.EVERY
+        # With Policy.EVERY, this holds the (seq, value) pairs already reported, so that none is repeated.
+        self._variants: dict[tuple[int, Encoded], None] = {}
         self.target = mutable_target(self._key, self._salt)
         self.is_writing = self._put is not None
         self.is_satisfied = False
 
     def question(self) -> krpc.Args:
-        """Return a ``get`` query.
+        """Return a BEP 44 ``get`` query for the item.
 
-        It always has a seq, because the Rust crate mainline otherwise looks only for immutable items.
+        The query always includes ``seq``. Without it, nodes running the Rust crate mainline look only for
+        immutable items.
         """
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return a follow-up ``get`` if the node reported a wanted sequence number but sent no value.
+        """Return a follow-up ``get`` if the node has a newer item than we know but sent only its ``seq``.
 
-        A sidecar withholds a large value until we validate our address by echoing its token. Any node
-        withholds an item with seq 0, because our first query asks for a seq greater than 0.
+        This happens in two cases. A sidecar withholds a large value until we prove our address by echoing its
+        token. And every node withholds an item with seq 0, because our first query asks for a seq above 0.
         """
         if response.value is not None or response.seq is None:
             return None
@@ -138,7 +141,10 @@ class ItemTask:
         )
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ItemFound | None:
-        """Report the answer's item if it is wanted and its signature is valid."""
+        """Return ``ItemFound`` if the response has a validly signed item that is the newest so far.
+
+        With ``Policy.EVERY`` the item need not be the newest, only different from those already returned.
+        """
         seq, value, signature = response.seq, response.value, response.signature
         if seq is not None:
             candidate.item_seq = seq
@@ -160,14 +166,18 @@ class ItemTask:
         return ItemFound(self._id, item, candidate.addr)
 
     def _is_news(self, item: MutableItem) -> bool:
-        """Say whether the item should be reported, assuming that its signature is valid."""
+        """Return whether the item is the newest so far or, with ``Policy.EVERY``, not yet reported."""
         if self._policy is Policy.EVERY:
             known = (item.seq, item.value) in self._variants
             return not known and len(self._variants) < MAX_VARIANTS_PER_LOOKUP
         return self._best is None or item.is_newer_than(self._best)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the put query, with ``cas`` only if the node has an item (BEP 44 defines no other case)."""
+        """Return the put query for ``candidate``; None if we only read or the node sent no write token.
+
+        ``cas`` is sent only to a node that already stores an item, since BEP 44 leaves it undefined
+        otherwise.
+        """
         if self._put is None or candidate.token is None:
             return None
         cas = self._cas if candidate.item_seq is not None else None
@@ -203,7 +213,7 @@ class ValueTask:
         return krpc.Get(self.target, token=response.token)
 
     def read(self, candidate: Candidate, response: krpc.Response) -> ValueFound | None:
-        """Report the answer's value if its hash is the target."""
+        """Return ``ValueFound`` if this look-up is a read and the response's value hashes to the target."""
         value = response.value
         if self._put is not None or value is None or immutable_target(value) != self.target:
             return None
@@ -211,7 +221,7 @@ class ValueTask:
         return ValueFound(self._id, value, candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the put, if there is a value to store and the node sent a token."""
+        """Return the put query for ``candidate``; None if we only read or the node sent no write token."""
         if self._put is None or candidate.token is None:
             return None
         return krpc.PutImmutableQuery(self._put, candidate.token)
@@ -236,10 +246,10 @@ class PeersTask:
         return krpc.GetPeersQuery(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> None:
-        """Return None: one query per node is enough."""
+        """Return None, because a ``get_peers`` response never needs a follow-up query."""
 
     def read(self, candidate: Candidate, response: krpc.Response) -> PeersFound | None:
-        """Report the peers in the answer that are new to this look-up."""
+        """Return ``PeersFound`` with the response's peers that this look-up has not seen before, or None."""
         new: dict[SocketAddr, None] = {}
         teller_is_local = is_local(candidate.addr.host)
         for peer in response.peers:
@@ -257,7 +267,7 @@ class PeersTask:
         return PeersFound(self._id, tuple(new), candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the announce, if one was requested and the node sent a token."""
+        """Return the announce query for ``candidate``; None if we only read or have no write token."""
         announce = self._announce
         if announce is None or candidate.token is None:
             return None

@@ -17,7 +17,7 @@ ROTATE_S = 300.0  # BEP 5: secrets change every five minutes, tokens up to ten m
 
 
 class Tokens:
-    """Creates and verifies tokens."""
+    """Issues and verifies the write tokens (BEP 5) that a node must present to put or announce."""
 
     __slots__ = ("_secret",)
 
@@ -25,11 +25,11 @@ class Tokens:
         self._secret = rng.getrandbits(256).to_bytes(32, "big")
 
     def make(self, host: str, target: Target, now: float) -> bytes:
-        """Return the token with which ``host`` can write at ``target``, for at least five minutes."""
+        """Return a token that lets ``host`` put or announce under ``target`` for at least five minutes."""
         return self._token(host, target, int(now // ROTATE_S))
 
     def is_valid(self, token: bytes, host: str, target: Target, now: float) -> bool:
-        """Say whether ``host`` got this token for this target in the current or the previous period."""
+        """Return whether we issued ``token`` for this host and target in this or the last 5-minute period."""
         period = int(now // ROTATE_S)
         return any(
             hmac.compare_digest(token, self._token(host, target, made)) for made in (period, period - 1)

@@ -1,4 +1,4 @@
-"""Schedule of the routing table's maintenance: bootstrap, bucket refresh, pings to contacts and spares.
+"""Schedules routing table maintenance: bootstrap, bucket refreshes, pings to contacts and replacement nodes.
 
 An idle node with 100 contacts sends about ten datagrams a minute.
 """
@@ -16,7 +16,8 @@ from kukuri_sidecar.proto.dht.routing_table import RECHECK_S, Contact, RoutingTa
 from kukuri_sidecar.wire.compact import NodeInfo
 
 WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
-JITTER = 0.1  # keeps nodes that started together from refreshing together
+# Refresh intervals vary randomly by this fraction, so that nodes started together do not refresh together.
+JITTER = 0.1
 # Bounds of the backoff before retrying a bootstrap that no node answered.
 RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0
 # This many of the farthest buckets are refreshed right after the bootstrap.
@@ -26,7 +27,7 @@ CHECK_SPACING_S = 2.0
 
 
 class LookUpOwnId(Struct, frozen=True):
-    """Look up our own id."""
+    """Look up our own node id, to fill the routing table with the nodes closest to us."""
 
 
 class RefreshBucket(Struct, frozen=True):
@@ -36,7 +37,7 @@ class RefreshBucket(Struct, frozen=True):
 
 
 class CheckContact(Struct, frozen=True):
-    """Ping a contact that has not answered for a long time."""
+    """Ping a routing table contact that we have not heard from recently, to check that it is alive."""
 
     contact: Contact
 
@@ -51,7 +52,7 @@ Chore: TypeAlias = LookUpOwnId | RefreshBucket | CheckContact | Try
 
 
 class Upkeep:
-    """Decides which maintenance is due. Call ``walked_home`` after each look-up of our own id."""
+    """Schedules routing table maintenance. Call ``walked_home`` whenever a look-up of our own id ends."""
 
     __slots__ = ("_check_at", "_failures", "_home_at", "_into_at", "_rng", "_warm_walks")
 
@@ -60,7 +61,7 @@ class Upkeep:
         self.restart(-inf)
 
     def restart(self, now: float) -> None:
-        """Start again with a look-up of our own id: at the start, and after a change of network."""
+        """Reset the maintenance schedule so that it begins with a look-up of our own node id at ``now``."""
         self._failures = 0
         self._home_at = now
         self._into_at = self._check_at = inf
@@ -103,9 +104,9 @@ class Upkeep:
         return None
 
     def walked_home(self, answers: int, now: float) -> bool:
-        """Process the end of the look-up of our own id.
+        """Schedule the next maintenance after a look-up of our own id has ended with ``answers`` responses.
 
-        Returns True if no node answered; then new bootstrap addresses are needed.
+        Returns True if no node responded, in which case the caller should get new bootstrap addresses.
         """
         if answers == 0:
             self._failures += 1

@@ -41,12 +41,15 @@ class Write:
         """Whether the write waits to be sent or retransmitted."""
         self.sends = 0
         self.open = 0
-        """Number of datagrams in flight, neither answered nor timed out."""
+        """Number of transmissions of this write that have been neither answered nor given up."""
         self.verdict: WriteVerdict | None = None
 
 
 class WriteRound:
-    """All writes of one look-up. Call ``advance`` after every change, then check ``is_done``, ``wake_at``."""
+    """The puts or announces that one look-up sends to the closest nodes.
+
+    Call ``advance`` after each response or timeout, and at the time ``wake_at``, until ``is_done`` is True.
+    """
 
     __slots__ = ("_writes", "wake_at")
 
@@ -62,7 +65,7 @@ class WriteRound:
         return any(write.candidate is candidate for write in self._writes)
 
     def add(self, candidate: Candidate, args: krpc.Args) -> None:
-        """Add a write to ``candidate``."""
+        """Queue the put or announce query ``args`` for the node ``candidate``."""
         self._writes.append(Write(candidate, args))
 
     @property
@@ -73,7 +76,8 @@ class WriteRound:
     def advance(self, claim: Callable[[str], float], now: float) -> list[Write]:
         """Return the writes that the caller must send now.
 
-        ``claim`` returns when the rate limits allow a query to a host, and counts the query if that is now.
+        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``, and
+        reserve that query if it is allowed now.
         """
         chosen = []
         self.wake_at = inf
@@ -118,7 +122,7 @@ class WriteRound:
         write.is_due = write.verdict is None and write.sends < MAX_SENDS
 
     def died(self, write: Write) -> None:
-        """Process the final timeout of one datagram."""
+        """Give up on one transmission of the write. If no other is pending, mark the write as unanswered."""
         write.open -= 1
         if write.verdict is None and not write.open and not write.is_due:
             write.verdict = WriteVerdict.UNANSWERED

@@ -3,5 +3,5 @@
 This package does no I/O. ``wire.local_record`` has the message format.
 
 Besides its addresses, a sidecar publishes an opaque tag for each topic, which only members can recognize. A
-query lists tags of the endpoints that it looks for, and these endpoints answer at once.
+query can also ask for specific endpoints, again by opaque tags, and those endpoints answer at once.
 """

@@ -21,7 +21,7 @@ class _CachedRecord:
 
 
 class Cache:
-    """Records by endpoint, the least recently received first."""
+    """Holds the latest mDNS record of each endpoint, ordered from least to most recently received."""
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _CachedRecord] = {}
@@ -42,7 +42,7 @@ class Cache:
         return entry.record if entry else None
 
     def hear(self, record: LocalRecord, sender: str, now: float) -> bool:
-        """Store a record that came from the IP address ``sender``; say whether it is new or changed."""
+        """Store a record received from the IP ``sender``; return whether the record is new or has changed."""
         old = self._entries.pop(record.endpoint_id, None)
         if old is None:
             self._make_room(sender)
@@ -50,7 +50,7 @@ class Cache:
         return old is None or old.record != record
 
     def forget(self, endpoint_id: EndpointId) -> bool:
-        """Remove an endpoint; say whether it was there."""
+        """Remove an endpoint's record; return whether the cache contained it."""
         return self._entries.pop(endpoint_id, None) is not None
 
     def expire(self, life_s: float, now: float) -> list[EndpointId]:

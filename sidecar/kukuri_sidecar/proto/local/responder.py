@@ -38,11 +38,13 @@ ENOUGH_ANSWERS = 2
 # (swarm-discovery's RESPONSE_DELAY).
 ANSWER_DELAY_S = 0.1
 LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
-# So that nodes take turns, a node that answered delays its next answer by up to this many ``ANSWER_DELAY_S``.
+# After answering a query, a node adds a delay to its next answer so that other nodes get a turn. That delay
+# is at most this multiple of ``ANSWER_DELAY_S``.
 MAX_EXTRA_DELAYS = 10
-REPEAT_S = 0.25  # An unanswered first query is repeated after this time; iroh answers within 0.1 s.
-WANTED_S = 3.0  # After a lookup of an endpoint starts, our queries ask for that endpoint for this long.
-REST_S = 40.0  # the longest query interval, a third of our record's TTL
+# An unanswered first query is repeated after this long, well past the 0.1 s in which iroh nodes answer.
+REPEAT_S = 0.25
+WANTED_S = 3.0  # When an endpoint is looked up, our mDNS queries keep asking for it for this long.
+REST_S = 40.0  # The query interval backs off up to this value, which is a third of our record's TTL.
 MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess messages are dropped unparsed.
 MESSAGES_BURST = 64.0
 
@@ -55,15 +57,18 @@ class MulticastReceived(Struct, frozen=True):
 
 
 class AnnounceRecord(Struct, frozen=True):
-    """Announce ``record`` and answer queries with it. None sends an mDNS goodbye and stops answering."""
+    """Announce ``record`` by mDNS and answer queries with it.
+
+    If ``record`` is None, send an mDNS goodbye and stop answering.
+    """
 
     record: LocalRecord | None
 
 
 class Look(Struct, frozen=True):
-    """Query soon and reset the query backoff: an endpoint is being looked up or the network changed."""
+    """Send an mDNS query soon and reset the query backoff, to find an endpoint or after a network change."""
 
-    # The endpoint to look up. If it is a sidecar, it answers even when other nodes have already answered.
+    # The endpoint to look up. If it is a sidecar, it answers even when enough other nodes have answered.
     wanted: EndpointId | None = None
 
 
@@ -79,13 +84,13 @@ class SendMulticast(Struct, frozen=True):
 
 
 class EndpointFound(Struct, frozen=True):
-    """An endpoint is new, or its record changed."""
+    """An endpoint appeared on the local network, or its mDNS record changed."""
 
     record: LocalRecord
 
 
 class EndpointGone(Struct, frozen=True):
-    """An endpoint left, or was silent for too long."""
+    """An endpoint sent an mDNS goodbye, or its cached record expired."""
 
     endpoint_id: EndpointId
 
@@ -98,11 +103,11 @@ LocalEffect: TypeAlias = SendMulticast | EndpointFound | EndpointGone
 class LocalCounters:
     """Cumulative counts of mDNS messages."""
 
-    questions: int = 0  # Queries that we sent.
-    answers: int = 0  # Answers and announcements that we sent.
-    received: int = 0  # Received messages that concern iroh and passed the rate limit.
+    questions: int = 0  # Number of queries that we sent.
+    answers: int = 0  # Number of answers and announcements that we sent.
+    received: int = 0  # Number of received messages that concern iroh and passed the rate limit.
     undecodable: int = 0
-    dropped: int = 0  # Received messages that the rate limit dropped.
+    dropped: int = 0  # Number of received messages that the rate limit dropped.
 
 
 class LocalCore:
@@ -120,9 +125,10 @@ class LocalCore:
         self._answer: bytes | None = None  # Our encoded record, with which we answer queries.
         self._pause_s = TAU_S
         self._asked_at = self._told_at = -inf
-        self._ask_at = -inf  # when to query, unless another node does so first
-        self._repeat_at = inf  # when to repeat the query, unless it is answered
-        self._answer_at = inf  # When to answer the pending query; inf if there is none.
+        self._ask_at = -inf  # Our next query is due at this time. A query from another node postpones it.
+        self._repeat_at = inf  # Our last query is repeated at this time if it is still unanswered.
+        # Our answer to the pending query is due at this time, which is inf if no query is pending.
+        self._answer_at = inf
         # Maps each endpoint being looked up to the time at which our queries stop asking for it.
         self._wanted: dict[EndpointId, float] = {}
         # Address families in which to answer the pending query: True is IPv6, False IPv4, None both.
@@ -183,9 +189,11 @@ class LocalCore:
                 self._heard.clear()
             if now >= self._told_at + TAU_S:
                 self._open_question(None, now)
-            else:  # We have just sent our record. Sending it again would only suppress another node's answer.
+            else:
+                # We have just sent our record, so do not answer our own query. Nodes stay silent once they
+                # have seen enough answers, and a duplicate from us could displace another node's answer.
                 self._close_question(now)
-        # Loop, because the lifetime of records shrinks with the size of the cache.
+        # Removing records shortens the lifetime of the rest (see ``_life_s``), so more may expire in turn.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
@@ -214,8 +222,8 @@ class LocalCore:
         out: list[LocalEffect] = []
         for record in message.records:
             if record.endpoint_id == self._own_id:
-                # Skip our own record. It comes back because multicast loopback is on, to reach other sidecars
-                # on this machine.
+                # Skip our own record. We receive it because multicast loopback is enabled for the sake of
+                # other sidecars on this machine.
                 continue
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)
@@ -246,7 +254,7 @@ class LocalCore:
         return SendMulticast(encode_question(self._wanted, salt))
 
     def _open_question(self, is_ipv6: bool | None, now: float) -> None:
-        """Schedule an answer to a query; it is cancelled if enough other nodes answer first.
+        """Schedule our answer to an mDNS query. The answer is cancelled if enough other nodes answer first.
 
         Queries that arrive in the meantime share this answer.
         """
@@ -257,9 +265,9 @@ class LocalCore:
             self._ask_at = inf
 
     def _patience_s(self) -> float:
-        """Return how long to let other nodes answer first.
+        """Return how long to delay our answer, so that other nodes can answer first.
 
-        Unlike in swarm-discovery it is 0 when there are so few nodes that all of them have to answer.
+        Unlike swarm-discovery, we use no delay when there are so few nodes that all of them have to answer.
         """
         nodes = len(self.cache) + 1
         if nodes <= ENOUGH_ANSWERS:

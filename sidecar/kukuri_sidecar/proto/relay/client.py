@@ -27,7 +27,7 @@ class RelayEnded(Exception):
 
 
 class DatagramsReceived(Struct, frozen=True):
-    """Datagrams of a peer came through the relay."""
+    """The relay forwarded datagrams from ``peer`` to us."""
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
@@ -38,7 +38,7 @@ class Served(Struct, frozen=True):
 
 
 class Answered(Struct, frozen=True):
-    """A pong arrived. ``latency_s`` is the round-trip time."""
+    """The relay answered our ping. ``latency_s`` is the round-trip time."""
 
     latency_s: float
 
@@ -54,7 +54,7 @@ Effect = bytes | DatagramsReceived | Served | Answered | Troubled
 
 
 class RelayClient:
-    """The sans-IO state machine of one connection."""
+    """The sans-IO state machine of our connection to one relay server."""
 
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
@@ -73,7 +73,10 @@ class RelayClient:
         return self._due
 
     def receive(self, message: bytes, now: float) -> list[Effect]:
-        """Process one message. Raises RelayEnded if the relay refuses us. Invalid messages are counted."""
+        """Handle one WebSocket message from the relay; return the resulting effects.
+
+        Raises RelayEnded if the relay refuses us. A malformed message only increments ``undecodable``.
+        """
         try:
             frame = wire.decode(message)
         except DecodeError:
@@ -97,10 +100,12 @@ class RelayClient:
                 return [Troubled(frame.problem or None)]
             case wire.Status():
                 return [Troubled(None if frame is wire.Status.HEALTHY else frame.name.lower())]
-        return []  # other frames need no action; QUIC itself detects that a peer has left the relay
+        # The remaining frames need no action. That includes the notice that a peer has left the relay,
+        # because QUIC detects the loss of the peer by itself.
+        return []
 
     def on_deadline(self, now: float) -> list[Effect]:
-        """Send the next ping. Raises RelayEnded if the relay did not answer in time."""
+        """Return the next keep-alive ping. Raises RelayEnded if the handshake or the last ping timed out."""
         if not self.is_served:
             raise RelayEnded("no handshake in time")
         if self._ping is not None:

@@ -1,8 +1,8 @@
 """Server side of the relay protocol: authenticates clients and forwards their datagrams.
 
-If several connections have the same endpoint id, the newest one gets the datagrams, and an older one takes
-over when it closes, as in iroh-relay. The driver calls ``opened``, ``receive`` and ``closed`` for each
-connection, which it identifies by any hashable value.
+If several connections have the same endpoint id, datagrams go to the newest connection that is still open, as
+in iroh-relay. The caller identifies each connection by any hashable value, and reports its events by calling
+``opened``, ``receive`` and ``closed``.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-# How many recipients are remembered per client, so that they can be notified when that client disconnects.
+# The relay remembers up to this many peers that a client has sent to, and notifies them when the client
+# leaves.
 MAX_PARTNERS = 1_024
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
 
 class SendToClient(Struct, frozen=True):
-    """Send a message on a connection. Datagrams may be dropped if the connection is slow."""
+    """Tells the caller to send ``message`` to a client. A datagram may be dropped if the client is slow."""
 
     to: Hashable
     message: bytes
@@ -64,7 +65,7 @@ class RelayTable:
         return len(self._clients)
 
     def is_served(self, connection: Hashable) -> bool:
-        """Say whether the client is authenticated."""
+        """Return whether the client is authenticated."""
         client = self._clients.get(connection)
         return client is not None and client.endpoint_id is not None
 
@@ -81,7 +82,7 @@ class RelayTable:
         return [SendToClient(connection, wire.encode_challenge(challenge))]
 
     def receive(self, connection: Hashable, message: bytes) -> list[Effect]:
-        """Process one message. A client that violates the protocol is disconnected."""
+        """Handle a client's authentication, datagrams or ping. Disconnect it if it violates the protocol."""
         client = self._clients.get(connection)
         if client is None:
             return []
