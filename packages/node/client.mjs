@@ -181,6 +181,11 @@ export class Sidecar {
       this.#subscriptions.get(message.params.subscription)?.push(message.params);
       return;
     }
+    if (message?.id === null && message.error) {
+      // The sidecar could not read a request and cannot say which, so any open call may never be answered.
+      for (const { method, reject } of this.#pending.values()) reject(new RpcError(method, message.error));
+      return;
+    }
     const call = this.#pending.get(message?.id);
     if (!call) return; // given up by time-out or signal
     if (message.error) {

@@ -37,6 +37,12 @@ def test_an_error_carries_kind_retryable_and_details(sidecar: Sidecar) -> None:
     assert (error.kind, error.code, error.retryable, error.details) == ("no_neighbors", 1303, True, {"n": 0})
 
 
+def test_an_error_without_an_id_fails_the_open_call(sidecar: Sidecar) -> None:
+    with pytest.raises(RpcError, match="unreadable: not JSON"):
+        sidecar.call("unreadable")
+    assert sidecar.call("echo", n=1) == {"n": 1}
+
+
 def test_a_time_out_cancels_at_the_sidecar_and_leaves_the_line_usable(sidecar: Sidecar) -> None:
     with pytest.raises(TimeoutError, match=r"never: no answer within 0\.05 s"):
         sidecar.call("never", timeout_s=0.05)

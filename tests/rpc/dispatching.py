@@ -13,7 +13,7 @@ import produced
 from kukuri_sidecar.errors import InvalidParams
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.dispatch import Dispatcher
-from kukuri_sidecar.rpc.framing import FramingFault
+from kukuri_sidecar.rpc.framing import Frame
 
 Json = Any  # any JSON value
 
@@ -67,7 +67,7 @@ class Desk:
 
     def send(self, *messages: Json) -> None:
         for message in messages:
-            is_frame = isinstance(message, bytes | FramingFault)
+            is_frame = isinstance(message, Frame)
             self.dispatcher.receive(message if is_frame else json.dumps(message).encode())
 
     async def turns(self, count: int = 10) -> None:

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kukuri_sidecar.errors import NotInitialized, OutcomeUnknown, ShuttingDown
 from kukuri_sidecar.rpc.dispatch import MAX_BATCH, MAX_EXECUTING, MAX_HELD_BYTES, MAX_WAITING
-from kukuri_sidecar.rpc.framing import FramingFault
+from kukuri_sidecar.rpc.framing import OversizeFrame
 from rpc.dispatching import Careless, Desk, Toy, kinds, request, run
 
 Json = Any  # any JSON value
@@ -147,7 +147,7 @@ def test_every_error_carries_its_kind(early: bool, caplog: pytest.LogCaptureFixt
         desk = Desk(methods)
         answers = await desk.talk(
             b"{",
-            FramingFault.OVERSIZE,
+            OversizeFrame(),
             {"jsonrpc": "2.0"},
             request(1, "nope"),
             request(2, "subtract", {"minuend": 1}),
@@ -568,3 +568,11 @@ def test_whatever_a_host_writes_it_gets_well_formed_answers(messages: list[Json]
         run(main())
     finally:
         logging.disable(logging.NOTSET)
+
+
+def test_each_request_of_an_unreadable_batch_is_answered() -> None:
+    async def main() -> None:
+        (answers,) = await Desk({}).talk(rb'[{"id":1},{"params":["\ud83c"],"id":"b"},{"method":"m"}]')
+        assert [(one["id"], one["error"]["code"]) for one in answers] == [(1, PARSE), ("b", PARSE)]
+
+    asyncio.run(main())

@@ -6,7 +6,16 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, MAX_HEADER_BYTES, Frame, Framer, Framing, FramingFault
+from kukuri_sidecar.rpc.framing import (
+    END_BYTES,
+    MAX_FRAME_BYTES,
+    MAX_HEADER_BYTES,
+    Frame,
+    Framer,
+    Framing,
+    FramingFault,
+    OversizeFrame,
+)
 
 LIMIT = 16
 BOM = b"\xef\xbb\xbf"
@@ -70,7 +79,7 @@ def test_any_cut_of_headers_gives_the_same_frames(pieces: list[bytes], places: l
 def test_any_bytes_give_frames_within_the_limit_and_never_raise(data: bytes, places: list[int]) -> None:
     got = frames(*cut(data, places))
     assert got == frames(data)
-    assert all(isinstance(frame, FramingFault) or len(frame) <= LIMIT for frame in got)
+    assert all(not isinstance(frame, bytes) or len(frame) <= LIMIT for frame in got)
 
 
 @given(st.lists(st.binary(min_size=1, max_size=LIMIT)), st.sampled_from(["ndjson", "lsp"]))
@@ -86,7 +95,8 @@ def test_what_is_wrapped_is_read_back(bodies: list[bytes], framing: Framing) -> 
 def test_line_at_the_limit(size: int, fits: bool, end: bytes) -> None:
     """A line that is too long causes one error in its place; later lines are read normally."""
     line = b"{" * size
-    assert frames(b"{}\n", line + end, b"[]\n") == [b"{}", line if fits else FramingFault.OVERSIZE, b"[]"]
+    skipped = OversizeFrame(line + end[:-1], line + end[:-1])
+    assert frames(b"{}\n", line + end, b"[]\n") == [b"{}", line if fits else skipped, b"[]"]
 
 
 @pytest.mark.parametrize(("size", "fits"), [(LIMIT - 1, True), (LIMIT, True), (LIMIT + 1, False)])
@@ -95,7 +105,7 @@ def test_header_frame_at_the_limit(size: int, fits: bool) -> None:
     body = b"x" * size
     assert frames(wrap(b"{}"), wrap(body), wrap(b"[]")) == [
         b"{}",
-        body if fits else FramingFault.OVERSIZE,
+        body if fits else OversizeFrame(body, body),
         b"[]",
     ]
 
@@ -104,7 +114,8 @@ def test_the_limit_of_the_contract_is_one_mebibyte() -> None:
     body = b'"' + b"a" * (MAX_FRAME_BYTES - 2) + b'"'
     framer = Framer("ndjson")
     assert framer.feed(body + b"\n") == [body]
-    assert framer.feed(b" " + body + b"\n{}\n") == [FramingFault.OVERSIZE, b"{}"]
+    skipped = OversizeFrame(b" " + body[: END_BYTES - 1], body[-END_BYTES:])
+    assert framer.feed(b" " + body + b"\n{}\n") == [skipped, b"{}"]
 
 
 @pytest.mark.parametrize("framing", ["ndjson", "lsp"])

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from msgspec import Raw
 
 from kukuri_sidecar.errors import NoNeighbors, ParseError
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, FramingFault
-from kukuri_sidecar.rpc.messages import MAX_DEPTH, answer, classify, failure, id_of, parse
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault, OversizeFrame
+from kukuri_sidecar.rpc.messages import MAX_DEPTH, answer, classify, failure, id_of, parse, recover_ids
 from kukuri_sidecar.wire.addr import SocketAddr
 
 
@@ -28,11 +28,11 @@ from kukuri_sidecar.wire.addr import SocketAddr
         (b'"ab\xff"', 3),
         (b'"\xc3"', 1),
         (b"[1e999]", 7),
-        (FramingFault.OVERSIZE, MAX_FRAME_BYTES),
+        (OversizeFrame(), MAX_FRAME_BYTES),
         (FramingFault.BROKEN, 0),
     ],
 )
-def test_bad_frames_are_parse_errors_with_an_offset(frame: bytes | FramingFault, offset: int) -> None:
+def test_bad_frames_are_parse_errors_with_an_offset(frame: Frame, offset: int) -> None:
     with pytest.raises(ParseError) as caught:
         parse(frame)
     assert caught.value.details == {"offset": offset}
@@ -122,3 +122,33 @@ def test_answers_keep_the_form_of_the_contract() -> None:
             },
         },
     }
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        rb'"\ud83c"',
+        b'"\xff"',
+        b"NaN",
+        b"9" * 5_000,
+        b"[" * 9_000 + b"]" * 9_000,
+        b'"%b"' % (b"a" * (1 << 20)),
+    ],
+    ids=["half an emoji", "no UTF-8", "NaN", "long integer", "deep", "oversize"],
+)
+@pytest.mark.parametrize(
+    ("template", "expected"),
+    [
+        (b'{"jsonrpc":"2.0","id":7,"params":{"id":1,"a":%b}}', 7),
+        (b'{"params": {"id": 1, "a": %b}, "id": "a\\"b", "method": "m"}\r', 'a"b'),
+        (b'{"params":{"id":1,"a":%b,"id":2}}', None),
+        (b'{"id":true,"params":[%b]}', None),
+        (rb'{"id":"\ud83c","params":[%b]}', None),
+    ],
+)
+def test_the_id_of_an_unreadable_request(bad: bytes, template: bytes, expected: object) -> None:
+    body = template % bad
+    frame = OversizeFrame().extended(body) if len(body) > MAX_FRAME_BYTES else body
+    with pytest.raises(ParseError):
+        parse(frame)
+    assert recover_ids(frame) == expected

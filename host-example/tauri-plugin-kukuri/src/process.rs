@@ -177,6 +177,14 @@ impl Process {
 
     fn receive(&self, message: Message) {
         let Some(id) = message.id else {
+            if let Some(error) = message.error {
+                // The sidecar could not read a request and cannot say which: any open call may never be answered.
+                let error = Error::from(error);
+                for (_, waiting) in self.calls.lock().unwrap().drain() {
+                    let _ = waiting.answer.send(Err(error.clone()));
+                }
+                return;
+            }
             let Some(event) = message.params else { return };
             let Ok(header) = serde_json::from_str::<Header>(event.get()) else {
                 return;

@@ -45,6 +45,12 @@ test("an error carries kind, retryable and details", async (t) => {
   });
 });
 
+test("an error without an id rejects the open call", async (t) => {
+  const sidecar = start(t);
+  await assert.rejects(sidecar.call("unreadable"), { kind: "parse_error" });
+  assert.deepEqual(await sidecar.call("echo", { n: 1 }), { n: 1 });
+});
+
 test("a time-out rejects, cancels at the sidecar and leaves the line usable", async (t) => {
   const sidecar = start(t);
   await assert.rejects(sidecar.call("never", {}, { timeoutMs: 50 }), {

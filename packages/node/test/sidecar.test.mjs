@@ -57,6 +57,14 @@ test("initialize binds what it was told and gives a ticket", async (t) => {
   await assert.rejects(sidecar.call("initialize", initialize), kind("already_initialized"));
 });
 
+test("half an emoji or an oversize request fails only its own call", async (t) => {
+  const sidecar = start(t);
+  for (const topic of ["🎂".slice(0, 1), "x".repeat(1 << 20)]) {
+    const refused = assert.rejects(sidecar.call("topic.join", { topic }), kind("parse_error"));
+    await Promise.all([refused, sidecar.call("ping")]);
+  }
+});
+
 test("publishing to nobody is an error that may be retried", async (t) => {
   const sidecar = start(t);
   await sidecar.call("initialize", initialize);

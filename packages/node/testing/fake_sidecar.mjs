@@ -21,6 +21,10 @@ const methods = {
       data: { kind: "no_neighbors", retryable: true, details: { n: 0 } },
     };
   },
+  unreadable: () => {
+    const data = { kind: "parse_error", retryable: false, details: { offset: 0 } };
+    say({ id: null, error: { code: -32700, message: "not JSON", data } });
+  },
   die: () => {
     process.stderr.write("the disk is on fire\n");
     setTimeout(() => process.exit(7), 20);

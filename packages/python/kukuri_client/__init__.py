@@ -209,7 +209,11 @@ class Sidecar:
         if message.get("method") == "event":
             event = message["params"]
             self._subscriptions[event["subscription"]]._push(event)
-        elif call := self._calls.get(message.get("id", 0)):  # None: given up by its time-out
+        elif message.get("id") is None and "error" in message:
+            # The sidecar could not read a request and cannot say which: any open call may never be answered.
+            for number in list(self._calls):
+                self._receive({**message, "id": number})
+        elif call := self._calls.pop(message.get("id", 0), None):  # None: given up by its time-out
             answer, take = call
             error = message.get("error")
             answer.set_result(_Refusal(error) if error else take(message["result"]))

@@ -32,7 +32,7 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.left_out import left_out
 from kukuri_sidecar.rpc.call import Call, Id
 from kukuri_sidecar.rpc.framing import Frame
-from kukuri_sidecar.rpc.messages import answer, classify, failure, id_of, parse
+from kukuri_sidecar.rpc.messages import answer, classify, failure, id_of, parse, recover_ids
 from kukuri_sidecar.rpc.registry import Params
 
 MAX_BATCH = 50
@@ -126,7 +126,7 @@ class Dispatcher:
         try:
             message = parse(frame)
         except ParseError as exc:
-            return self._send(self._failure(None, exc))
+            return self._reject(frame, exc)
         size = len(frame) if isinstance(frame, bytes) else 0
         if not isinstance(message, list):
             self._one(message, self._reply, size)
@@ -155,6 +155,16 @@ class Dispatcher:
                 self._cancel(request)
 
     # --- Validating and admitting incoming messages
+
+    def _reject(self, frame: Frame, error: ParseError) -> None:
+        """Answer an unreadable frame, under the ids of its requests if they can be recovered."""
+        ids = recover_ids(frame)
+        if not isinstance(ids, list):
+            self._send(self._failure(ids, error))
+        elif 1 <= len(ids) <= MAX_BATCH:
+            self._send(b"[%b]" % b",".join(self._failure(one, error) for one in ids))
+        else:
+            self._send(self._failure(None, error))
 
     def _one(self, message: object, reply: _Reply, size: int) -> None:
         kind = classify(message)

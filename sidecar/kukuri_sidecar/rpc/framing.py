@@ -1,18 +1,19 @@
 """Splits input into frames: newline-delimited JSON, or Content-Length headers as editors (LSP) use. No I/O.
 
 The first non-blank byte selects the format, and the output uses the same one. A frame over the limit is
-skipped without buffering; a fault is returned in its place, and the stream continues after it. The result
+skipped without buffering; only its two ends are returned, and the stream continues after it. The result
 does not depend on how the input was divided into reads.
 """
 
 from __future__ import annotations
 
 from enum import Enum
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 MAX_FRAME_BYTES = 1 << 20  # the limit applies to the JSON body, not counting the newline or the header
 # Real headers take about 30 bytes. Exceeding this limit is fatal, because the next frame cannot be located.
 MAX_HEADER_BYTES = 4096
+END_BYTES = 512  # This much is kept of each end of an oversize frame, to find the request id.
 
 Framing = Literal["ndjson", "lsp"]
 
@@ -24,11 +25,22 @@ _HEADER_END: Final = b"\r\n\r\n"
 class FramingFault(Enum):
     """Returned in place of a frame that could not be read."""
 
-    OVERSIZE = "a frame over the limit was skipped"
     BROKEN = "a header block names no length: no further frame can be found"
 
 
-Frame = bytes | FramingFault
+class OversizeFrame(NamedTuple):
+    """The first and the last bytes of a frame over the limit."""
+
+    head: bytes = b""
+    tail: bytes = b""
+
+    def extended(self, data: bytes | bytearray) -> OversizeFrame:
+        """Return the ends of the frame after ``data`` is appended to it."""
+        head, tail = self.head + data[:END_BYTES], self.tail + data[-END_BYTES:]
+        return OversizeFrame(head[:END_BYTES], tail[-END_BYTES:])
+
+
+Frame = bytes | OversizeFrame | FramingFault
 
 
 class Framer:
@@ -41,7 +53,7 @@ class Framer:
         "_buffer",
         "_limit",
         "_skip_bytes",
-        "_skipping_line",
+        "_skipping",
         "_started",
         "framing",
     )
@@ -53,7 +65,7 @@ class Framer:
         self._bom_possible = True
         self._started = False
         self._broken = False
-        self._skipping_line = False
+        self._skipping: OversizeFrame | None = None  # the frame that is being discarded
         self._body_bytes: int | None = None  # the Content-Length of the frame being read, once it is known
         self._skip_bytes = 0  # bytes of an oversized Content-Length frame that are still to be discarded
 
@@ -100,22 +112,24 @@ class Framer:
         lines = data.split(b"\n")
         rest = lines.pop()
         for line in lines:
-            if self._skipping_line:
-                self._skipping_line = False
+            if self._skipping:
+                out.append(self._skipping.extended(line))
+                self._skipping = None
                 continue
             if self._buffer:
                 line = bytes(self._buffer + line)
                 self._buffer.clear()
-            line = line.removesuffix(b"\r")
-            if len(line) > self._limit:
-                out.append(FramingFault.OVERSIZE)
-            elif line.strip(_BLANK):
-                out.append(line)
-        if rest and not self._skipping_line:
+            body = line.removesuffix(b"\r")
+            if len(body) > self._limit:
+                out.append(OversizeFrame().extended(line))
+            elif body.strip(_BLANK):
+                out.append(body)
+        if self._skipping:
+            self._skipping = self._skipping.extended(rest)
+        elif rest:
             self._buffer += rest
             if len(self._buffer) - self._buffer.endswith(b"\r") > self._limit:
-                out.append(FramingFault.OVERSIZE)
-                self._skipping_line = True
+                self._skipping = OversizeFrame().extended(self._buffer)
                 self._buffer.clear()
         return out
 
@@ -126,16 +140,20 @@ class Framer:
         buffer += data
         out: list[Frame] = []
         while True:
-            skipped = min(self._skip_bytes, len(buffer))
-            del buffer[:skipped]
-            self._skip_bytes -= skipped
-            if self._skip_bytes:
-                return out
-            if self._body_bytes is None:
+            if self._skipping:
+                skipped = min(self._skip_bytes, len(buffer))
+                self._skipping = self._skipping.extended(buffer[:skipped])
+                del buffer[:skipped]
+                self._skip_bytes -= skipped
+                if self._skip_bytes:
+                    return out
+                out.append(self._skipping)
+                self._skipping = None
+            elif self._body_bytes is None:
                 fault = self._header()
                 if fault is not None:
                     out.append(fault)
-                if self._broken or (fault is None and self._body_bytes is None):
+                if self._body_bytes is None and not self._skip_bytes:
                     return out
             elif len(buffer) >= self._body_bytes:
                 out.append(bytes(buffer[: self._body_bytes]))
@@ -147,8 +165,7 @@ class Framer:
     def _header(self) -> FramingFault | None:
         """Consume a header block, if it is complete, and store its Content-Length in ``_body_bytes``.
 
-        For an oversized frame, set ``_skip_bytes`` instead and return OVERSIZE. Return BROKEN if the header
-        is invalid.
+        For an oversized frame, set ``_skip_bytes`` instead. Return BROKEN if the header is invalid.
         """
         self._skip_blank()
         end = self._buffer.find(_HEADER_END)
@@ -161,9 +178,9 @@ class Framer:
             return FramingFault.BROKEN
         del self._buffer[: end + len(_HEADER_END)]
         if length > self._limit:
-            self._skip_bytes = length
-            return FramingFault.OVERSIZE
-        self._body_bytes = length
+            self._skipping, self._skip_bytes = OversizeFrame(), length
+        else:
+            self._body_bytes = length
         return None
 
 

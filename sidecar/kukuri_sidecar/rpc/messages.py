@@ -11,7 +11,7 @@ from msgspec import Raw
 
 from kukuri_sidecar.errors import ParseError, SidecarError
 from kukuri_sidecar.rpc.call import Id
-from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault
+from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault, OversizeFrame
 
 MAX_DEPTH = 32
 MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit into int64 or uint64
@@ -21,17 +21,23 @@ _IDS = (int, str, float, type(None))
 _PARAMS = (dict, list)
 _encoder = msgspec.json.Encoder()
 _OFFSET = re.compile(r"\(byte (\d+)\)")
+# These patterns find a top-level "id" with only scalar members between it and one end of the frame.
+_SCALAR = rb'\s*(?:"(?:[^"\\]|\\.)*"|[-+.\w]+)\s*'
+_ID_IN_HEAD = rb'\A\s*\{(?:%b:%b,)*?\s*"id"\s*:(%b)[,}]' % (_SCALAR, _SCALAR, _SCALAR)
+_ID_IN_TAIL = rb',\s*"id"\s*:(%b)(?:,%b:%b)*\}\s*\Z' % (_SCALAR, _SCALAR, _SCALAR)
 
 
 def parse(frame: Frame) -> object:
     """Parse a frame. Raises ParseError with the byte offset of the error."""
+    if isinstance(frame, OversizeFrame):
+        raise ParseError(f"a frame may have at most {MAX_FRAME_BYTES} bytes", offset=MAX_FRAME_BYTES)
     if isinstance(frame, FramingFault):
-        raise ParseError(frame.value, offset=MAX_FRAME_BYTES if frame is FramingFault.OVERSIZE else 0)
+        raise ParseError(frame.value, offset=0)
     try:
         value: object = msgspec.json.decode(frame)
     except RecursionError:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0) from None
-    except msgspec.DecodeError as exc:
+    except (msgspec.DecodeError, UnicodeDecodeError) as exc:
         # The error text has no byte offset if the frame is truncated or is not UTF-8.
         found = _OFFSET.search(str(exc))
         raise ParseError(str(exc), offset=int(found[1]) if found else _end_of_utf8(frame)) from None
@@ -59,6 +65,34 @@ def id_of(message: object) -> Id:
     """Return the id of an invalid message, for the error response; None if it has no valid id."""
     found = message.get("id") if isinstance(message, dict) else None
     return found if type(found) in _IDS else None
+
+
+def recover_ids(frame: Frame) -> Id | list[Id]:
+    """Return the request id of a frame that ``parse`` rejected, or the ids of a batch; None if unknown."""
+    # Unlike msgspec, this parser accepts lone surrogates and NaN. It is imported late to keep start-up fast.
+    import json
+
+    if isinstance(frame, FramingFault):
+        return None
+    if isinstance(frame, OversizeFrame):
+        found = re.search(_ID_IN_HEAD, frame.head) or re.search(_ID_IN_TAIL, frame.tail)
+        return _parse_id(found[1]) if found else None
+    try:
+        message = json.loads(frame.decode(errors="surrogateescape"))
+    except json.JSONDecodeError:
+        return None
+    except (RecursionError, ValueError):  # The nesting or an integer is too much for this parser as well.
+        return recover_ids(OversizeFrame().extended(frame))
+    if not isinstance(message, list):
+        return _parse_id(json.dumps(id_of(message)).encode())
+    return [_parse_id(json.dumps(one).encode()) for one in map(id_of, message) if one is not None]
+
+
+def _parse_id(text: bytes) -> Id:
+    try:
+        return id_of({"id": parse(text)})
+    except ParseError:
+        return None
 
 
 def answer(request_id: Id, result: Raw) -> bytes:
