@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "limit_reached", "rate_limited"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -1157,16 +1157,20 @@ class TopicInfo(TypedDict, total=False):
     """Error kind of the last failure to reach a member; null after a success."""
 
 class TopicInvalidEvent(EventHeader, total=False):
-    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message."""
+    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message. The first message that is `too_large` is always reported."""
     type: Required[Literal["topic.invalid"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     count: Required[int]
     """Number of messages rejected in this topic so far."""
     reason: Required[str]
-    """Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature` or `too_many` (its author sends more than 50 per second)."""
+    """Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature`, `too_many` (its author sends more than 50 per second) or `too_large` (the neighbour has joined with a higher `max_message_bytes`)."""
     delivered_from: Required[str]
     """The neighbour that passed it on; it need not be the author."""
+    size: int | None
+    """For `too_large`: bytes of the message on the wire. Otherwise null."""
+    limit: int | None
+    """For `too_large`: `max_message_bytes` of the topic on this node. Otherwise null."""
 
 class TopicJoinParams(TypedDict, total=False):
     """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
@@ -1179,7 +1183,7 @@ class TopicJoinParams(TypedDict, total=False):
     bootstrap: list[str]
     """Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members."""
     mode: Literal["auto", "raw", "signed"] | None
-    """`raw`: messages are plain bytes. `auto`: send plain bytes, but verify signed messages of others. `signed`: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined."""
+    """`raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated payload and verify signed messages of others. `signed`, the best choice between sidecars: sign every message, and accept only validly signed ones. null: `gossip.mode` of the configuration. Cannot change while the topic is joined."""
     max_message_bytes: int | None
     """Maximum size of a message on the wire; all members must use the same value. null: `gossip.max_message_bytes` of the configuration. Cannot change while the topic is joined."""
     remember: bool | None
@@ -1270,7 +1274,7 @@ class TopicPublishParams(TypedDict, total=False):
 class TopicPublishResult(TypedDict, total=False):
     """What has happened to the message so far."""
     message_id: Required[str]
-    """Id of the message, the same for all members. `topic.published` events refer to it."""
+    """Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id."""
     state: Required[Literal["accepted", "queued"]]
     """`accepted`: handed to at least one neighbour. `queued`: waiting for the first neighbour."""
     neighbors: Required[int]
@@ -1284,7 +1288,7 @@ class TopicPublishedEvent(EventHeader, total=False):
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
     state: Required[Literal["acked", "expired", "failed"]]
-    """`acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent."""
+    """`acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."""
     acked_by: Required[int]
     """Number of neighbours that have acknowledged it."""
 

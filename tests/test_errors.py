@@ -43,6 +43,7 @@ CONTRACT = {
     "message_too_large": 1301,
     "mode_mismatch": 1302,
     "no_neighbors": 1303,
+    "duplicate_message": 1304,
     "limit_reached": 1400,
     "rate_limited": 1401,
 }

@@ -59,6 +59,7 @@ async function main() {
       ...(options.dht && { dht: { bootstrap_nodes: options.dht } }),
     },
   });
+  // Prefer `mode: "signed"` in an application. This chat must also hear the unsigned `kukuri-sidecar chat`.
   const { topic_id } = await sidecar.call("topic.join", { topic: options.topic, bootstrap: options.tickets });
   print(`${paint(1, options.topic)}  ${dim(`you are ${options.name}; ${HELP}`)}`);
   await showTicket();

@@ -168,7 +168,7 @@ async function meetByName() {
   const ids = await Promise.all(
     nodes.map(async (node) => {
       const up = node.next("its first neighbour", (event) => event.type === "topic.neighbor_up");
-      const { topic_id } = await node.call("topic.join", { topic });
+      const { topic_id } = await node.call("topic.join", { topic, mode: "signed" });
       const took = (await up) - begin;
       say(`${node.name} found somebody by the topic's name, after ${took.toFixed(0)} ms`);
       return topic_id;
@@ -183,12 +183,12 @@ async function meetByTicket() {
   const { ticket, reason } = await first.call("node.ticket", { kind: "iroh" });
   if (ticket === null) throw new Error(`${first.name} has no ticket: ${reason}`);
   say(`${first.name} opens the topic "${topic}" and hands out a ticket: ${ticket.slice(0, 24)}…`);
-  const { topic_id } = await first.call("topic.join", { topic });
+  const { topic_id } = await first.call("topic.join", { topic, mode: "signed" });
 
   for (const node of others) {
     const begin = performance.now();
     const up = node.next("its first neighbour", (event) => event.type === "topic.neighbor_up");
-    const joined = await node.call("topic.join", { topic, bootstrap: [ticket] });
+    const joined = await node.call("topic.join", { topic, mode: "signed", bootstrap: [ticket] });
     if (joined.topic_id !== topic_id)
       throw new Error(`${node.name} derived another topic id: ${joined.topic_id}`);
     say(`${node.name} joined with it and has a neighbour after ${((await up) - begin).toFixed(1)} ms`);

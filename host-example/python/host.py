@@ -62,6 +62,7 @@ def show(event: dict[str, Any]) -> None:
 threading.Thread(target=read, daemon=True).start()
 call("events.subscribe", types=["topic.*"])  # first, so that no event is missed
 call("initialize", api_version=1, ephemeral=True)
+# Prefer mode="signed" in an application. This host must also hear the unsigned `kukuri-sidecar chat`.
 topic_id = call("topic.join", topic=topic, bootstrap=tickets)["topic_id"]
 print("* ticket", call("node.ticket")["ticket"], flush=True)
 for line in sys.stdin:

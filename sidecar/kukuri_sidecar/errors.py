@@ -296,6 +296,12 @@ class NoNeighbors(SidecarError):
     kind, code, retryable = "no_neighbors", 1303, True
 
 
+class DuplicateMessage(SidecarError):
+    """Members drop bytes that they saw in the last 90 s. Add a counter to them, or use mode `signed`."""
+
+    kind, code = "duplicate_message", 1304
+
+
 # --- 14xx: limits --------------------------------------------------------------------------------------
 
 

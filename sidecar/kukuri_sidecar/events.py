@@ -375,7 +375,10 @@ class TopicMessageEvent(Event, tag="topic.message"):
 
 
 class TopicInvalidEvent(Event, tag="topic.invalid"):
-    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message."""
+    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message.
+
+    The first message that is `too_large` is always reported.
+    """
 
     topic_id: TopicIdHex
     count: Annotated[int, Meta(description="Number of messages rejected in this topic so far.")]
@@ -384,12 +387,20 @@ class TopicInvalidEvent(Event, tag="topic.invalid"):
         Meta(
             description="Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, "
             "`expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 "
-            "s), `replayed`, `bad_signature` or `too_many` (its author sends more than 50 per second)."
+            "s), `replayed`, `bad_signature`, `too_many` (its author sends more than 50 per second) or "
+            "`too_large` (the neighbour has joined with a higher `max_message_bytes`)."
         ),
     ]
     delivered_from: Annotated[
         EndpointIdHex, Meta(description="The neighbour that passed it on; it need not be the author.")
     ]
+    size: Annotated[
+        int | None, Meta(description="For `too_large`: bytes of the message on the wire. Otherwise null.")
+    ] = None
+    limit: Annotated[
+        int | None,
+        Meta(description="For `too_large`: `max_message_bytes` of the topic on this node. Otherwise null."),
+    ] = None
 
 
 class TopicPublishedEvent(Event, tag="topic.published"):
@@ -404,7 +415,7 @@ class TopicPublishedEvent(Event, tag="topic.published"):
         Meta(
             description="`acked`: two neighbours have received it, or the only one. `expired`: not "
             "acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was "
-            "left before the queued message could be sent."
+            "left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."
         ),
     ]
     acked_by: Annotated[int, Meta(description="Number of neighbours that have acknowledged it.")]

@@ -37,6 +37,18 @@ async def test_they_talk_and_part(who_dials: str, mode: str) -> None:
         assert (await listener.wait("topic.neighbor_down", topic_id=topic))["reason"] == "left"
 
 
+@pytest.mark.parametrize("mode", ["auto", "signed"])
+async def test_it_hears_our_repeated_words(mode: str) -> None:
+    async with released.node() as old, node() as ours:
+        topic = new_topic()
+        await meet(topic, ours, old, mode=mode)
+        await old.publish(topic, b"hi")
+        await ours.wait_messages(topic, 1)
+        words = [b"hi", b"hi", b"bye", b"bye"]
+        await ours.publish_batch(topic, words)
+        assert await old.wait_messages(topic, len(words)) == words
+
+
 @pytest.mark.parametrize("scheme", ["announce", "tracker"])
 async def test_they_meet_by_the_name_of_a_topic(scheme: str) -> None:
     async with (

@@ -30,6 +30,7 @@ _TestT = TypeVar("_TestT", bound=Callable[..., Any])
 _provoked: set[str] = set()
 
 ELSEWHERE = {  # what the real process does not do on demand, or is told there -> the test that provokes it
+    "duplicate_message": "tests/e2e/test_messages.py",
     "env_locked": "tests/e2e/test_config.py",
     "internal_error": "tests/rpc/test_server.py",
     "outcome_unknown": "tests/rpc/test_dispatch.py",

@@ -94,8 +94,7 @@ async def test_a_swarm_with_its_own_message_size(size: int) -> None:
         await meet(topic, a, b, max_message_bytes=size)
         await meet(topic, c, b, max_message_bytes=size)
         limit = (await topic_info(a, topic))["max_payload_bytes"]
-        largest = min(limit, 780_000)  # base64 of it fits into a frame of 1 MiB
-        sent = [bytes([number]) * largest for number in range(3)] + [b"small"]
+        sent = [bytes([number]) * limit for number in range(3)] + [b"small"]
         for count, payload in enumerate(sent, 1):
             await a.publish(topic, payload)
             for host in (b, c):
@@ -125,17 +124,16 @@ async def test_confirm_and_scope() -> None:
 
 
 async def test_the_same_content_twice() -> None:
-    """One message id, delivered once; each confirm is answered."""
+    """Two message ids, delivered twice; each confirm is answered."""
     topic = new_topic()
     async with nodes(2) as (a, b):
         await meet(topic, a, b)
         both = await a.publish_batch(topic, [b"again", b"again"], confirm=True)
-        assert len({published["message_id"] for published in both}) == 1
-        event = await a.wait("topic.published", message_id=both[0]["message_id"])
-        assert (event["state"], event["acked_by"]) == ("acked", 1)
-        await a.publish(topic, b"barrier")
-        await b.wait("topic.message", payload_b64="YmFycmllcg==")
-        assert b.messages(topic) == [b"again", b"barrier"]
+        assert len({published["message_id"] for published in both}) == 2
+        for published in both:
+            event = await a.wait("topic.published", message_id=published["message_id"])
+            assert (event["state"], event["acked_by"]) == ("acked", 1)
+        assert await b.wait_messages(topic, 2) == [b"again", b"again"]
 
 
 async def test_a_message_that_is_only_announced_is_acknowledged_once_it_is_fetched() -> None:

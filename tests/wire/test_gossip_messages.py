@@ -218,9 +218,8 @@ def test_a_receiver_takes_the_limit(size: int) -> None:
 
 
 @pytest.mark.parametrize("size", [LIMIT + 1, 2**32 - 1])
-def test_a_receiver_refuses_more_at_the_length_already(size: int) -> None:
+def test_an_oversize_first_frame_is_refused_at_its_length(size: int) -> None:
     reader = FrameReader(LIMIT)
-    assert reader.feed(stream_header(TOPIC)) == []
     for _ in range(2):
         with pytest.raises(DecodeError, match="frame"):
             reader.feed(size.to_bytes(4, "big"))
@@ -246,11 +245,7 @@ def read(stream: bytes, cuts: list[int]) -> tuple[list[bytes], TopicId | None, b
     Return the bodies, the topic, and whether it ended in an error.
     """
     reader, bodies, start = FrameReader(LIMIT), [], 0
-    for cut in [
-        *sorted(cuts),
-        len(stream),
-        len(stream),
-    ]:  # the empty chunk reveals an error after valid frames
+    for cut in [*sorted(cuts), len(stream)]:
         try:
             bodies += reader.feed(stream[start:cut])
         except DecodeError:
@@ -272,7 +267,7 @@ def test_every_split_of_a_stream_gives_the_same_frames(
     stream = stream_header(TOPIC) + b"".join(frame(body, LIMIT) for body in bodies) + tail
     whole = read(stream, [])
     assert whole[0][: len(bodies)] == bodies
-    assert whole[2] is (tail[-2:] in (b"\x10\x01", b"\xff\xff"))
+    assert not whole[2]
     assert read(stream, [min(cut, len(stream)) for cut in cuts]) == whole
     assert read(stream, list(range(len(stream)))) == whole
 
@@ -306,3 +301,18 @@ def test_a_frame_in_single_bytes_takes_linear_time() -> None:
     bodies = [found for at in range(len(body)) for found in reader.feed(body[at : at + 1])]
     assert bodies == [body]
     assert time.process_time() - start < 2.0
+
+
+@pytest.mark.parametrize("step", [1, 37, 1_200, 100_000])
+def test_frames_above_the_limit_are_skipped_and_reported(step: int) -> None:
+    name = MessageId(b"m" * 32)
+    large = encode(Gossip(name, bytes(20_000), 0))
+    sent = (b"before", large, bytes(LIMIT + 1), b"after")
+    stream = stream_header(TOPIC) + b"".join(frame(body, 1 << 20) for body in sent)
+    reader, bodies, skipped = FrameReader(LIMIT), [], []
+    for at in range(0, len(stream), step):
+        bodies += reader.feed(stream[at : at + step])
+        skipped += reader.skipped
+        assert len(reader._partial) < 40
+    assert bodies == [b"before", b"after"]
+    assert skipped == [(len(large), name), (LIMIT + 1, None)]

@@ -2,7 +2,7 @@
  * What a page needs of tauri-plugin-kukuri. Types are in index.d.mts.
  *
  *     const events = await subscribe({ types: ["topic.*"] });
- *     const { topic_id } = await call("topic.join", { topic: "garden" });
+ *     const { topic_id } = await call("topic.join", { topic: "garden", mode: "signed" });
  *     for await (const event of events) console.log(event.type);
  */
 import { invoke } from "@tauri-apps/api/core";

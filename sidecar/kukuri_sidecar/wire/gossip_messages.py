@@ -217,6 +217,13 @@ def stream_header(topic_id: TopicId) -> bytes:
     return b"\x00\x00\x00\x20" + topic_id
 
 
+class SkippedFrame(NamedTuple):
+    """A frame above the size limit. ``message_id`` is the id that it claims, None if it is no Gossip."""
+
+    size: int
+    message_id: MessageId | None
+
+
 class FrameReader:
     """Splits an incoming stream into length-prefixed frames and returns their bodies.
 
@@ -224,7 +231,16 @@ class FrameReader:
     have arrived. Each byte is copied a fixed number of times.
     """
 
-    __slots__ = ("_limit_of", "_max_bytes", "_needed", "_partial", "failure", "topic_id")
+    __slots__ = (
+        "_limit_of",
+        "_max_bytes",
+        "_needed",
+        "_partial",
+        "_skip_bytes",
+        "failure",
+        "skipped",
+        "topic_id",
+    )
 
     def __init__(self, max_bytes: int, limit_of: Callable[[TopicId], int] | None = None) -> None:
         """Limit frames to ``max_bytes``, or to what ``limit_of`` returns once the topic is known."""
@@ -232,6 +248,9 @@ class FrameReader:
         self._limit_of = limit_of
         self._partial = bytearray()
         self._needed = LENGTH_BYTES  # the length that ``_partial`` must reach before parsing resumes
+        self._skip_bytes = 0  # bytes of an oversize frame that are still to be discarded
+        self.skipped: list[SkippedFrame] = []
+        """The frames above the limit that the latest ``feed`` found."""
         self.failure: DecodeError | None = None
         """Why the stream cannot be read any further; ``feed`` raises it from now on."""
         self.topic_id: TopicId | None = None
@@ -240,12 +259,14 @@ class FrameReader:
     def feed(self, data: bytes) -> list[bytes]:
         """Take the next bytes of the stream; return the bodies that they complete, for ``decode``.
 
-        Raises DecodeError("frame") for a length above the limit or a first frame without a topic id, and on
-        every call after that; the caller should then send STOP_SENDING. If ``data`` has complete bodies
-        before the bad frame, they are returned and the next call raises.
+        Frames above the limit are discarded without buffering and listed in ``skipped``. Raises
+        DecodeError("frame") if the first frame is too long or has no topic id, and on every call after that.
         """
         if self.failure is not None:
             raise self.failure
+        self.skipped.clear()
+        if self._skip_bytes:
+            data, self._skip_bytes = data[self._skip_bytes :], max(0, self._skip_bytes - len(data))
         partial = self._partial
         if partial:
             partial += data
@@ -253,15 +274,25 @@ class FrameReader:
                 return []
             data = bytes(partial)
             partial.clear()
+        self._update_limit()
         bodies: list[bytes] = []
         position, end = 0, len(data)
         needed = LENGTH_BYTES
         while end - position >= LENGTH_BYTES:
             size = int.from_bytes(data[position : position + LENGTH_BYTES], "big")
             if size > self._max_bytes:
-                return self._fail(
-                    bodies, DecodeError("frame", position, f"{size} bytes are beyond the limit")
-                )
+                if self.topic_id is None:
+                    raise self._fail(f"{size} bytes are beyond the limit")
+                needed = LENGTH_BYTES + min(size, _CONTENT_LENGTH_AT)
+                if end - position < needed:
+                    break
+                head = data[position + LENGTH_BYTES : position + needed]
+                is_gossip = head[:-ID_BYTES] == b"\x01\x00"
+                self.skipped.append(SkippedFrame(size, MessageId(head[2:]) if is_gossip else None))
+                position += LENGTH_BYTES + size
+                self._skip_bytes = max(0, position - end)
+                needed = LENGTH_BYTES
+                continue
             needed = LENGTH_BYTES + size
             if end - position < needed:
                 break
@@ -269,11 +300,10 @@ class FrameReader:
             if self.topic_id is not None:
                 bodies.append(body)
             elif size < ID_BYTES:
-                return self._fail(bodies, DecodeError("frame", position, "no topic id in the first frame"))
+                raise self._fail("no topic id in the first frame")
             else:
                 self.topic_id = TopicId(body[:ID_BYTES])
-                if self._limit_of is not None:
-                    self._max_bytes = self._limit_of(self.topic_id)
+                self._update_limit()
             position += needed
             needed = LENGTH_BYTES
         if position < end:
@@ -281,11 +311,14 @@ class FrameReader:
             self._needed = needed
         return bodies
 
-    def _fail(self, bodies: list[bytes], failure: DecodeError) -> list[bytes]:
-        self.failure = failure
-        if not bodies:
-            raise failure
-        return bodies
+    def _update_limit(self) -> None:
+        """Look up the topic's limit again: a stream can be older than our join, which sets the limit."""
+        if self._limit_of is not None and self.topic_id is not None:
+            self._max_bytes = self._limit_of(self.topic_id)
+
+    def _fail(self, reason: str) -> DecodeError:
+        self.failure = DecodeError("frame", 0, reason)
+        return self.failure
 
 
 def _decode(body: bytes) -> tuple[GossipMessage, int]:

@@ -7,7 +7,7 @@ from hashlib import sha256
 
 import pytest
 
-from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
+from kukuri_sidecar.proto.gossip.seen_ids import LAG_S, SeenIds
 
 KEEP_S = 90.0
 FLOOD = 40_000  # ids that one neighbor can add within eight seconds
@@ -56,7 +56,17 @@ def test_a_flood_takes_little_and_leaves_nothing() -> None:
     ids = seen(FLOOD, at=0.0)
     full, _ = tracemalloc.get_traced_memory()
     ids.expire(KEEP_S)
+    assert ids.due() == KEEP_S + LAG_S
+    ids.expire(KEEP_S + LAG_S)
     left, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert full < 30 * FLOOD
     assert left < full / 10
+
+
+def test_an_expired_id_stays_recent_while_others_may_know_it() -> None:
+    seen, name = SeenIds(90.0), b"m" * 32
+    seen.add(name, 0.0)
+    seen.expire(90.0)
+    assert name not in seen
+    assert [seen.is_recent(name, 90.0 + LAG_S + late) for late in (-1, 0, 1)] == [True, False, False]

@@ -65,6 +65,19 @@ class Deliveries:
             self._emit(TopicInvalidEvent(topic_id.hex(), topic.invalid, str(opened), sender.hex()))
         return False
 
+    def too_large(self, topic_id: TopicId, sender: EndpointId, size: int) -> None:
+        """Count and report a message that exceeds the topic's ``max_message_bytes``."""
+        topic = self._topics.get(topic_id)
+        if topic is None:
+            return
+        topic.invalid += 1
+        if not topic.has_reported_size or topic.invalid % INVALID_EVENT_EVERY == 0:
+            topic.has_reported_size = True
+            limit = topic.max_message_bytes
+            self._emit(
+                TopicInvalidEvent(topic_id.hex(), topic.invalid, "too_large", sender.hex(), size, limit)
+            )
+
     def deliver(self, message: Delivered) -> None:
         """Report a message to the host."""
         topic = self._topics.get(message.topic_id)

@@ -31,7 +31,7 @@ class Mode(StrEnum):
     """How a topic treats signed envelopes."""
 
     RAW = "raw"  # publish and deliver bytes unchanged
-    AUTO = "auto"  # publish unsigned; verify and unwrap signed messages
+    AUTO = "auto"  # sign only repeated payloads; verify and unwrap signed messages
     SIGNED = "signed"  # publish signed; deliver and forward only signed messages
 
 

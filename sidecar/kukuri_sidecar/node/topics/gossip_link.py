@@ -20,7 +20,12 @@ from kukuri_sidecar.node.topics.held_payloads import HeldPayload, HeldPayloads
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.node.topics.receive_rate_limit import ReceiveRateLimit
 from kukuri_sidecar.proto.send_window import SendWindow
-from kukuri_sidecar.wire.gossip_messages import MIN_MAX_MESSAGE_BYTES, FrameReader, stream_header
+from kukuri_sidecar.wire.gossip_messages import (
+    MIN_MAX_MESSAGE_BYTES,
+    FrameReader,
+    SkippedFrame,
+    stream_header,
+)
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # Payloads are dropped while a connection has more than this many bytes queued or unacknowledged.
@@ -47,6 +52,9 @@ class LinkOwner(Protocol):
 
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
         """Handle message bodies of one topic, in order."""
+
+    def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
+        """Handle frames that were discarded because they exceed the topic's size limit."""
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
         """Call ``link.return_credit`` after ``wait_s``, because the peer exceeds its rate."""
@@ -348,6 +356,8 @@ class GossipLink:
             self._take(_Portion(stream_id, reader.topic_id, bodies[:most]), now)
             bodies = bodies[most:]
         self._take(_Portion(stream_id, reader.topic_id, bodies, len(data), end), now)
+        if reader.skipped and reader.topic_id is not None:
+            self._owner.skipped(self, reader.topic_id, reader.skipped)
         if reader.failure:
             # Close the whole connection: after STOP_SENDING on one stream, an iroh-gossip peer would stop
             # sending on all streams.

@@ -7,7 +7,8 @@ from typing import Literal
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.errors import MessageTooLarge, NoNeighbors, RateLimited
+from kukuri_sidecar.errors import DuplicateMessage, MessageTooLarge, NoNeighbors, RateLimited
+from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.envelopes import AUTHOR_PER_S, MAX_WAIT_S, OWN_BURST, Envelopes, Mode
@@ -46,7 +47,9 @@ class Publisher:
         counters: TopicTotals,
         envelopes: Envelopes,
         instants: Instants,
+        emit: Emit,
     ) -> None:
+        self._emit = emit
         self._swarm = swarm
         self._receipts = receipts
         self._counters = counters
@@ -88,28 +91,58 @@ class Publisher:
             raise RateLimited("every neighbour is behind", retry_after_ms=BEHIND_RETRY_MS)
         elif confirm:
             self._receipts.require_room()
-        self._check_rate(is_signed, now)
+        if topic.join.neighbors and topic.queue:
+            self.send_queue(topic, now)  # Send the queued messages first, to keep the publishing order.
+        is_repeat = False
+        if not is_signed:
+            name = message_id(payload)
+            is_queued = name in topic.queued_until and now < topic.queued_until[name]
+            is_repeat = is_queued or self._swarm.is_duplicate(topic.topic_id, name, now)
+            if is_repeat and (advice := _repeat_advice(topic, payload)):
+                raise DuplicateMessage(
+                    f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
+                )
+        self._check_rate(is_signed or is_repeat, now)
         # Nothing may fail from here on: receivers would see a gap if a sequence number was not sent.
         content = payload
-        if is_signed:
+        # A queued repeat is signed by ``send_queue``, because an envelope could expire while it waits.
+        if is_signed or (is_repeat and topic.join.neighbors):
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
-        name = message_id(content)
+            name = message_id(content)
         if topic.join.neighbors:
-            if topic.queue:
-                self.send_queue(topic, now)  # Send the queued messages first, to keep the publishing order.
-            if confirm:
-                self._receipts.open(topic.topic_id, name)
+            if confirm:  # The limit on receipts was checked above, before the queue was sent.
+                self._receipts.open(topic.topic_id, name, promised=True)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
             return Published(name, "accepted", len(takers))
         wait_s = min(queue_ttl_s, MAX_WAIT_S) if is_signed else queue_ttl_s
         topic.queue.add(QueuedMessage(name, content, neighbors_only, now + wait_s))
+        if not neighbors_only:
+            topic.queued_until = {other: at for other, at in topic.queued_until.items() if now < at}
+            topic.queued_until[name] = max(now + wait_s, topic.queued_until.get(name, now))
         return Published(name, "queued", 0)
 
     def send_queue(self, topic: JoinedTopic, now: float) -> None:
-        """Send the messages that waited for a first neighbour."""
+        """Send the messages that waited for a first neighbour.
+
+        ``topic.published`` names each by the id that ``publish`` returned, even if it is signed here.
+        """
+        if not topic.queue:
+            return
+        topic.queued_until.clear()
+        topic.repeat_receipts.clear()
         for message in topic.queue.take_all(now):
-            self._receipts.open(topic.topic_id, message.message_id, promised=True)
-            self._broadcast(topic, message.message_id, message.content, neighbors_only=message.neighbors_only)
+            name, content, neighbors_only = message.message_id, message.content, message.neighbors_only
+            is_repeat = self._swarm.is_duplicate(topic.topic_id, name, now)
+            if is_repeat and _repeat_advice(topic, content):
+                self._emit(TopicPublishedEvent(topic.topic_id.hex(), name.hex(), "failed", 0))
+                continue
+            if is_repeat:
+                content = self._envelopes.seal(topic.topic_id, content, neighbors_only=neighbors_only)
+                name = message_id(content)
+            receipt = self._receipts.open(topic.topic_id, message.message_id, promised=True)
+            if is_repeat:
+                topic.repeat_receipts[name] = receipt
+            self._broadcast(topic, name, content, neighbors_only=neighbors_only)
 
     def _check_size(self, topic: JoinedTopic, payload: bytes) -> None:
         limit = topic.max_payload_bytes
@@ -133,6 +166,15 @@ class Publisher:
     ) -> None:
         topic.messages_out += 1
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
+
+
+def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
+    """Return what the host can do about a repeated payload that we cannot sign; None if we can sign it."""
+    if topic.mode is not Mode.AUTO:
+        return "add a counter to the payload, or join in mode signed"
+    if len(payload) > topic.max_signed_bytes:
+        return f"add a counter to the payload, or keep it within {topic.max_signed_bytes} bytes"
+    return None
 
 
 def _publish_rate(config: Config) -> TokenBucket:

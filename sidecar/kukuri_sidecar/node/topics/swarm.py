@@ -47,6 +47,7 @@ from kukuri_sidecar.proto.gossip.events import (
     JoinTopic,
     NeighborDown,
     NeighborUp,
+    PayloadSkipped,
     PeerDataLearned,
     PeerDisconnected,
     PromisesBroken,
@@ -71,6 +72,7 @@ from kukuri_sidecar.wire.gossip_messages import (
     PeerWithData,
     Shuffle,
     ShuffleReply,
+    SkippedFrame,
     decode,
     decode_with_trailer,
     encode,
@@ -99,6 +101,9 @@ class SwarmOwner(Protocol):
 
     def delivered(self, message: Delivered) -> None:
         """Handle a received message; called once per message."""
+
+    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
+        """Handle a message of ``size`` bytes that was discarded because it exceeds the topic's limit."""
 
     def linked(self, peer: EndpointId) -> None:
         """Handle a new connection to the peer."""
@@ -220,6 +225,10 @@ class Swarm:
         view = self._core.view(topic_id)
         return view.passive if view else ()
 
+    def is_duplicate(self, topic_id: TopicId, message_id: MessageId, now: float) -> bool:
+        """Return whether members of a joined topic would drop this message because they have seen its id."""
+        return self._core.is_duplicate(topic_id, message_id, now)
+
     def needs(self, peer: EndpointId) -> bool:
         """Return whether some topic needs the connection to the peer."""
         return self._core.needs(peer)
@@ -308,6 +317,14 @@ class Swarm:
             self._inbox.append(Received(link.peer, topic_id, message))
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
+        self._pump()
+
+    def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
+        """Report oversize frames. The peer is not penalized, as it may have joined with a higher limit."""
+        for size, message_id in frames:
+            self._owner.too_large(topic_id, link.peer, size)
+            if message_id is not None:
+                self._inbox.append(PayloadSkipped(link.peer, topic_id, message_id))
         self._pump()
 
     def _blame_for_haste(self, link: GossipLink, frames: int) -> None:

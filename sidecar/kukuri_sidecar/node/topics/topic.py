@@ -10,9 +10,12 @@ from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
-from kukuri_sidecar.node.topics.publish_queue import Queue
+from kukuri_sidecar.node.topics.publish_queue import Queue, Receipt
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+
+# In base64, a payload of this size leaves 512 bytes of a 1 MiB JSON-RPC frame for the rest of the request.
+MAX_PAYLOAD_BYTES = 786_048
 
 
 @dataclass
@@ -46,10 +49,20 @@ class JoinedTopic:
     messages_in: int = 0
     messages_out: int = 0
     invalid: int = 0
+    has_reported_size: bool = False  # True once ``topic.invalid`` has reported an oversize message.
+    # Expiry time of each message in ``queue`` with scope ``swarm``, to detect a payload that is queued twice.
+    queued_until: dict[MessageId, float] = field(default_factory=dict)
+    # Receipts of the repeated payloads that were signed when ``queue`` was last sent, by id on the wire.
+    repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
     latest: deque[bytes] | None = None
 
     @cached_property
     def max_payload_bytes(self) -> int:
         """The largest payload we may publish; cached, as a topic's mode and size limit never change."""
-        return max_content_bytes(self.max_message_bytes) - overhead_bytes(self.mode)
+        return min(max_content_bytes(self.max_message_bytes) - overhead_bytes(self.mode), MAX_PAYLOAD_BYTES)
+
+    @cached_property
+    def max_signed_bytes(self) -> int:
+        """The largest payload that fits into a message together with a signed envelope."""
+        return max_content_bytes(self.max_message_bytes) - overhead_bytes(Mode.SIGNED)

@@ -117,7 +117,7 @@ class Topics(Service):
         self.swarm = Swarm(core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried))
         self._receipts = Receipts(timer_queue, emit)
         self._publisher = Publisher(
-            config, self.swarm, self._receipts, self.counters, envelopes, self._instants
+            config, self.swarm, self._receipts, self.counters, envelopes, self._instants, emit
         )
         peers.serve(self.swarm.user_for, self.swarm.unreachable, self.topics_of)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
@@ -221,7 +221,7 @@ class Topics(Service):
 
         Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (without ``queue``),
         RateLimited (above the configured rate, or while all neighbours are behind), LimitReached when too
-        many messages wait.
+        many messages wait, DuplicateMessage for a repeated payload that cannot be signed.
         """
         return self._publisher.publish(
             self._require(topic_id),
@@ -325,6 +325,9 @@ class Topics(Service):
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
         """Return the receipts of a message that is about to be sent."""
+        topic = self._topics.get(topic_id)
+        if topic is not None and message_id in topic.repeat_receipts:
+            return (topic.repeat_receipts[message_id],)
         return self._receipts.of(topic_id, message_id)
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
@@ -358,6 +361,10 @@ class Topics(Service):
     def delivered(self, message: Delivered) -> None:
         """Report a message to the host."""
         self._deliveries.deliver(message)
+
+    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
+        """Report an oversize message to the host."""
+        self._deliveries.too_large(topic_id, peer, size)
 
     def linked(self, peer: EndpointId) -> None:
         """Make a newly connected peer a join candidate of every topic that has no neighbour."""

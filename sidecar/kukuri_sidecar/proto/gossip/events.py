@@ -112,6 +112,14 @@ class SetActiveView(Struct, frozen=True):
     size: int
 
 
+class PayloadSkipped(Struct, frozen=True):
+    """``peer`` sent a payload above our size limit. It was not read, so ``message_id`` is unverified."""
+
+    peer: EndpointId
+    topic_id: TopicId
+    message_id: MessageId
+
+
 class Withheld(Struct, frozen=True):
     """A payload that we were to forward to ``peer`` was dropped before it was sent: announce it instead."""
 
@@ -132,6 +140,7 @@ LocalInput: TypeAlias = (
     | SetBlocked
     | PeersDiscovered
     | NetworkChanged
+    | PayloadSkipped
     | Withheld
 )
 GossipInput: TypeAlias = Received | LocalInput

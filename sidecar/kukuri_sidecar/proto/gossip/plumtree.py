@@ -315,6 +315,18 @@ class PlumTree:
                 self._found(sender, onward, missing, now, out)
         out.append(Delivered(self._topic_id, message_id, content, sender, hops))
 
+    def skipped(self, sender: EndpointId, message_id: MessageId, now: float) -> None:
+        """Count an oversize payload as the answer to our Graft, so that its sender is not penalized.
+
+        The id is not marked as seen: it is unverified, so a peer could suppress any message that way.
+        """
+        if self._unkept.due != inf:
+            self._unkept.brought(sender, now)
+        missing = self._missing.get(message_id)
+        if missing is not None and missing.asked == sender:
+            self._release(sender, message_id)
+            self._settle(missing)
+
     def ihave(self, sender: EndpointId, message: IHave, now: float) -> None:
         """Handle an IHave: schedule a Graft for each unknown id, in case its payload does not arrive."""
         items = message.items

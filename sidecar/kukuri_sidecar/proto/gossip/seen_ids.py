@@ -11,6 +11,9 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Any
 
+# Other members receive a message later than we do, so they may know its id for this much longer.
+LAG_S = 5.0
+
 
 class SeenIds:
     """Ids of one topic's messages in order of arrival, kept for ``keep_s`` seconds.
@@ -20,7 +23,7 @@ class SeenIds:
     many for an attacker to craft a message that matches a given id.
     """
 
-    __slots__ = ("_came_at", "_keep_s", "_shelves", "_where")
+    __slots__ = ("_came_at", "_expired", "_keep_s", "_shelves", "_where")
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
@@ -29,6 +32,8 @@ class SeenIds:
         self._shelves: dict[int, bytearray] = {}
         self._where = array("H")  # The ``_shelves`` key of each id, oldest first.
         self._came_at = array("d")  # the arrival time of each id, oldest first
+        # Ids that expired within ``LAG_S``, as (time to drop them, table in the format of ``_shelves``).
+        self._expired: list[tuple[float, dict[int, bytearray]]] = []
 
     def __len__(self) -> int:
         return len(self._where)
@@ -37,6 +42,14 @@ class SeenIds:
     def __contains__(self, message_id: Any) -> bool:
         shelf = self._shelves.get(message_id[0] << 2 | message_id[1] >> 6)
         return shelf is not None and message_id[2:10] in shelf
+
+    def is_recent(self, message_id: bytes, now: float) -> bool:
+        """Return whether the id is known, or expired so recently that other members may still know it."""
+        where, part = message_id[0] << 2 | message_id[1] >> 6, message_id[2:10]
+        for until, shelves in self._expired:
+            if now < until and part in shelves.get(where, b""):
+                return True
+        return part in self._shelves.get(where, b"")
 
     def add(self, message_id: bytes, now: float) -> None:
         """Add an id that is not known yet."""
@@ -50,18 +63,26 @@ class SeenIds:
 
     def expire(self, now: float) -> None:
         """Remove expired ids."""
-        self.forget_oldest(bisect_right(self._came_at, now, key=lambda came_at: came_at + self._keep_s))
+        if count := bisect_right(self._came_at, now, key=lambda came_at: came_at + self._keep_s):
+            until = self._came_at[count - 1] + self._keep_s + LAG_S
+            self._expired.append((until, self.forget_oldest(count)))
+        self._expired = [entry for entry in self._expired if now < entry[0]]
 
-    def forget_oldest(self, count: int) -> None:
-        """Remove up to ``count`` ids, oldest first."""
+    def forget_oldest(self, count: int) -> dict[int, bytearray]:
+        """Remove up to ``count`` ids, oldest first; return them in the format of ``_shelves``."""
+        removed = {}
         for where, gone in Counter(self._where[:count]).items():
             shelf = self._shelves[where]
+            removed[where] = shelf[: 8 * gone]
             del shelf[: 8 * gone]
             if not shelf:
                 del self._shelves[where]
         del self._where[:count]
         del self._came_at[:count]
+        return removed
 
     def due(self) -> float | None:
-        """Return when the oldest id expires, None when there is none."""
-        return self._came_at[0] + self._keep_s if self._came_at else None
+        """Return when to call ``expire`` next, None when nothing is stored."""
+        if self._came_at:
+            return self._came_at[0] + self._keep_s
+        return self._expired[-1][0] if self._expired else None

@@ -22,6 +22,7 @@ from kukuri_sidecar.proto.gossip.events import (
     JoinTopic,
     LocalInput,
     NetworkChanged,
+    PayloadSkipped,
     PeerDisconnected,
     PeersDiscovered,
     QuitTopic,
@@ -34,9 +35,10 @@ from kukuri_sidecar.proto.gossip.events import (
 )
 from kukuri_sidecar.proto.gossip.limits import PeerPolicy, TopicCounters, Total
 from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache
+from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
 from kukuri_sidecar.proto.gossip.source_trees import MAX_TREES, SourceTrees
 from kukuri_sidecar.proto.gossip.topic import Accept, Topic
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class TopicView(Struct, frozen=True):
@@ -72,6 +74,7 @@ class GossipCore:
         "_payloads",
         "_policy",
         "_rng",
+        "_seen_before",
         "_topics",
         "_trees",
         "ignored",
@@ -97,6 +100,8 @@ class GossipCore:
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
         self._past = TopicCounters()  # counters of topics that we left
+        # Message ids of topics that we left; they are kept until they expire, in case we join again.
+        self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
         self._policy = PeerPolicy({}, {})
         self._payloads = PayloadCache(
@@ -155,6 +160,13 @@ class GossipCore:
         topic = self._topics.get(topic_id)
         return () if topic is None else tuple(topic.membership.active)
 
+    def is_duplicate(self, topic_id: TopicId, message_id: MessageId, now: float) -> bool:
+        """Return whether members of a joined topic would drop this message because they have seen its id."""
+        for seen in self._seen_before.get(topic_id, ()):
+            if seen.is_recent(message_id, now):
+                return True
+        return self._topics[topic_id].tree.seen.is_recent(message_id, now)
+
     def view(self, topic_id: TopicId) -> TopicView | None:
         """Return a snapshot of a topic; None when it is not joined."""
         topic = self._topics.get(topic_id)
@@ -192,7 +204,7 @@ class GossipCore:
             for part in (topic.membership, topic.tree, topic.probe):
                 for name, level in part.fill().items():
                     levels[name] = max(levels.get(name, level), level)
-        seen = sum(len(topic.tree.seen) for topic in self._topics.values())
+        seen = sum(map(len, self._seen_tables()))
         return levels | {
             "gossip.seen": (seen, config.max_seen),
             "gossip.trees": (len(self._trees), MAX_TREES),
@@ -225,6 +237,8 @@ class GossipCore:
                 if topic is not None:
                     topic.quit(out)
                     self._past += topic.counters
+                    if topic.tree.seen.due() is not None:
+                        self._seen_before.setdefault(event.topic_id, []).append(topic.tree.seen)
             case Broadcast():
                 self._broadcast(event, now, out)
             case PeerDisconnected():
@@ -262,6 +276,10 @@ class GossipCore:
                 topic = self._topics.get(event.topic_id)
                 if topic is not None:
                     topic.tree.withheld(event.peer, event.message_id, event.hops, now)
+            case PayloadSkipped():
+                topic = self._topics.get(event.topic_id)
+                if topic is not None:
+                    topic.tree.skipped(event.peer, event.message_id, now)
             case _:
                 assert_never(event)
         self._close_unneeded(out)
@@ -312,20 +330,24 @@ class GossipCore:
             self._evict_at = now + self._config.broadcast.evict_interval_s
             self._next = min(self._next, self._evict_at)
 
+    def _seen_tables(self) -> list[SeenIds]:
+        joined = [topic.tree.seen for topic in self._topics.values()]
+        return joined + [seen for tables in self._seen_before.values() for seen in tables]
+
     def _evict(self, now: float) -> None:
         """Remove expired payloads and ids, and the oldest ids above ``max_seen``."""
         self._payloads.expire(now)
-        dues = [self._payloads.due()]
-        for topic in self._topics.values():
-            topic.tree.seen.expire(now)
-        excess = (
-            sum(len(topic.tree.seen) for topic in self._topics.values()) - self._config.broadcast.max_seen
-        )
-        while excess > 0:  # Evict from the topic with the most ids until the total is within the limit.
-            largest = max((topic.tree.seen for topic in self._topics.values()), key=len)
-            largest.forget_oldest(excess)
-            excess = sum(len(t.tree.seen) for t in self._topics.values()) - self._config.broadcast.max_seen
-        dues += [topic.tree.seen.due() for topic in self._topics.values()]
+        tables = self._seen_tables()
+        for seen in tables:
+            seen.expire(now)
+        while (excess := sum(map(len, tables)) - self._config.broadcast.max_seen) > 0:
+            max(tables, key=len).forget_oldest(excess)
+        self._seen_before = {
+            topic_id: kept
+            for topic_id, left in self._seen_before.items()
+            if (kept := [seen for seen in left if seen.due() is not None])
+        }
+        dues = [self._payloads.due(), *(seen.due() for seen in tables)]
         known = [due for due in dues if due is not None]
         soonest = now + self._config.broadcast.evict_interval_s
         self._evict_at = max(soonest, min(known)) if known else inf

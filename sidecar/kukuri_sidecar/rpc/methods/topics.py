@@ -25,6 +25,7 @@ from kukuri_sidecar.common_types import (
 )
 from kukuri_sidecar.errors import (
     DecodeError,
+    DuplicateMessage,
     InvalidPeer,
     MessageTooLarge,
     ModeMismatch,
@@ -94,8 +95,9 @@ class TopicJoinParams(Params):
     mode: Annotated[
         Mode | None,
         Meta(
-            description="`raw`: messages are plain bytes. `auto`: send plain bytes, but verify signed "
-            "messages of others. `signed`: sign every message, and accept only validly signed ones. null: "
+            description="`raw`: messages are plain bytes. `auto`: send plain bytes, but sign a repeated "
+            "payload and verify signed messages of others. `signed`, the best choice between sidecars: sign "
+            "every message, and accept only validly signed ones. null: "
             "`gossip.mode` of the configuration. Cannot change while the topic is joined."
         ),
     ] = None
@@ -195,7 +197,8 @@ class TopicPublishResult(Result):
     message_id: Annotated[
         MessageIdHex,
         Meta(
-            description="Id of the message, the same for all members. `topic.published` events refer to it."
+            description="Id of the message, the same for all members. `topic.published` events refer to it. "
+            "Only a repeated payload that is queued in mode `auto` reaches the members under another id."
         ),
     ]
     state: Annotated[
@@ -347,12 +350,16 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     return TopicLeaveResult(state=literal(state))
 
 
-@rpc("topic.publish", errors=(UnknownTopic, MessageTooLarge, NoNeighbors, RateLimited))
+@rpc("topic.publish", errors=(UnknownTopic, MessageTooLarge, NoNeighbors, DuplicateMessage, RateLimited))
 def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
     """Send a message to a topic.
 
     `accepted` means that the message was handed to at least one neighbour, not that all members have received
     it. Queued messages are only kept in memory. To send to several topics at once, use a JSON-RPC batch.
+
+    Members drop bytes that they saw in the last 90 s. In mode `auto` such a payload is therefore signed, and
+    counts towards the rate of mode `signed`. In mode `raw`, or if the 115 bytes of the envelope do not fit,
+    the call fails with `duplicate_message`.
 
     The error `rate_limited` says in `retry_after_ms` when to try again. It comes above
     `limits.publish_per_s`, when all neighbours are still busy with earlier messages, and in mode `signed`
