@@ -92,7 +92,8 @@ def test_frame_at_the_limit(size: int, fits: bool) -> None:
     with Host() as host:
         start = b'{"jsonrpc":"2.0","id":1,"method":"ping","extra":"'
         host.send(start + b"x" * (size - len(start) - 2) + b'"}\n')
-        assert (host.read()["id"], fits) in ((1, True), (None, False))
+        answer = host.read()
+        assert (answer["id"], kind(answer) != "parse_error") == (1, fits)
 
 
 def test_text_survives_in_ids() -> None:

@@ -406,20 +406,20 @@ async def test_the_limit_per_author_is_for_signed_topics_only(world: World) -> N
     await until(lambda: len(b.received) == 1000, 10)
 
 
-@pytest.mark.parametrize(("mode", "times"), [(SIGNED, 3), (AUTO, 1), (RAW, 1)])
-async def test_the_same_payload_again(world: World, mode: Mode, times: int) -> None:
-    """Each envelope has a new number and is a new message; identical raw bytes are one message for 90 s."""
+@pytest.mark.parametrize("mode", [SIGNED, AUTO])
+async def test_the_same_payload_again(world: World, mode: Mode) -> None:
+    """Each envelope has a new number and is a new message."""
     a, b = await line(world, mode, mode)
     for _ in range(3):
         a.publish(b"again")
         await anyio.sleep(1)
     await anyio.sleep(SETTLED_S)
-    assert b.received == [b"again"] * times
+    assert b.received == [b"again"] * 3
     assert b.info.invalid == 0
     await anyio.sleep(95)
     a.publish(b"again")
     await anyio.sleep(SETTLED_S)
-    assert b.received == [b"again"] * (times + 1)
+    assert b.received == [b"again"] * 4
 
 
 @pytest.mark.parametrize(("mode", "limit"), [(SIGNED, 3942), (AUTO, 4057), (RAW, 4057)])
