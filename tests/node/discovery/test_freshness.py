@@ -25,10 +25,11 @@ def test_no_record_that_is_older_than_one_before_counts(timestamps: list[int]) -
         newest = max(newest, timestamp)
 
 
-def test_records_from_the_future_never_count() -> None:
+def test_records_from_the_future_are_used_but_not_remembered() -> None:
     """A record of the year 3000 would make every later record look old."""
     memory = freshness()
-    assert not memory.admit(A, NOW_US + MAX_AHEAD_US + 1, "dht")
+    assert memory.admit(A, NOW_US + MAX_AHEAD_US + 1, "dht")
+    assert memory.newest() == {}
     assert memory.admit(A, NOW_US, "dht")
     assert memory.admit(A, NOW_US + MAX_AHEAD_US, "dht")
 

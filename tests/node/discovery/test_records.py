@@ -268,9 +268,9 @@ async def test_a_replayed_record_is_ignored_and_a_later_one_streamed(world: Worl
     assert [one.addresses for one in await world.found()] == [(PUBLIC,)], "now we know better"
 
 
-async def test_a_record_from_the_future_is_ignored(world: World) -> None:
+async def test_a_record_from_the_future_is_a_hint(world: World) -> None:
     world.dht.store(theirs(now_us() + 700_000_000))
-    assert await world.found() == []
+    assert [one.addresses for one in await world.found()] == [(PUBLIC,)]
 
 
 async def test_an_item_that_is_no_record_is_ignored(world: World) -> None:

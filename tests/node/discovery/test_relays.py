@@ -22,6 +22,7 @@ from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.pkarr import decode_relay_payload
 
 pytestmark = pytest.mark.anyio
 
@@ -124,6 +125,23 @@ async def test_a_replayed_record_does_not_count() -> None:
 
     async with relay(replay) as url, provider(url) as one:
         assert [len(await found(one)) for _ in range(3)] == [1, 0, 1]
+
+
+async def test_a_conflict_with_a_later_record_is_resolved_by_signing_again() -> None:
+    held = [sign_endpoint_data(OURS, EndpointData((PLACE,)), later_us := wall_ms() * 2000)]
+
+    async def strict(request: HttpRequest) -> HttpReply:
+        if request.method == "GET":
+            return HttpReply(200, held[-1].to_relay_payload())
+        packet = decode_relay_payload(OURS.endpoint_id, request.body)
+        if held[-1].is_newer_than(packet):
+            return HttpReply(409)
+        held.append(packet)
+        return HttpReply(204)
+
+    async with relay(strict) as url, provider(url) as one:
+        assert await one.publish(EndpointData((GLOBAL,))) == 1
+    assert [packet.timestamp_us for packet in held] == [later_us, later_us + 1]
 
 
 async def test_a_relay_that_hangs_or_lies_is_nothing_to_the_others() -> None:

@@ -121,9 +121,11 @@ class DhtRecords:
         _check(reports)
         writes = [report.write for report in reports if report.write]
         is_stored = any(write.outcome is WriteOutcome.STORED for write in writes)
-        if not is_stored and any(write.conflicts or write.not_most_recent for write in writes):
+        # Readers take the highest sequence number, so a newer record on a single node hides ours.
+        is_hidden = self._last_us > item.seq
+        if is_hidden or (not is_stored and any(write.conflicts or write.not_most_recent for write in writes)):
             self._record = None  # the nodes hold another record: sign ours with a higher sequence number
-        return sum(write.stored for write in writes), is_stored
+        return sum(write.stored for write in writes), is_stored and not is_hidden
 
     def _packet(self, data: EndpointData) -> SignedPacket:
         if self._record is None or self._record[0] != data:

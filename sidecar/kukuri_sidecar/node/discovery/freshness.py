@@ -8,8 +8,8 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_REMEMBERED = 1_000
-# Records dated further into the future than this are rejected: they would make correctly dated records look
-# stale.
+# Records dated further into the future than this are used but not remembered: their timestamps would make
+# correctly dated records look stale.
 MAX_AHEAD_US = 600_000_000
 # A record may be this much older than the newest record from another source, because endpoints update pkarr
 # relays every five minutes but the DHT only hourly. Two hours is how long DHT nodes keep a record.
@@ -35,11 +35,12 @@ class Freshness:
     def admit(self, endpoint_id: EndpointId, timestamp_us: int, source: str) -> bool:
         """Return whether to accept a record, and remember its timestamp.
 
-        A record is rejected if it is dated in the future, older than an earlier one from the same source, or
-        more than ``MAX_LAG_US`` older than the newest one from any source.
+        A record is rejected if it is older than an earlier one from the same source, or more than
+        ``MAX_LAG_US`` older than the newest one from any source. A record from the future is accepted as a
+        hint, because either clock may be wrong and the handshake verifies who is at an address.
         """
-        if timestamp_us > self._wall_ms() * 1000 + MAX_AHEAD_US:
-            return False
+        if self.is_future(timestamp_us):
+            return True
         newest = self._newest.pop(endpoint_id, None)
         if newest is None and len(self._newest) >= MAX_REMEMBERED:
             del self._newest[next(iter(self._newest))]
@@ -48,6 +49,10 @@ class Freshness:
         least = max(of_source, max(newest.values(), default=-1) - MAX_LAG_US)
         newest[source] = max(of_source, timestamp_us)
         return timestamp_us >= least
+
+    def is_future(self, timestamp_us: int) -> bool:
+        """Return whether a timestamp is too far ahead of our clock to tell which record is the newest."""
+        return timestamp_us > self._wall_ms() * 1000 + MAX_AHEAD_US
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return how many endpoints are remembered, as name -> (used, limit)."""

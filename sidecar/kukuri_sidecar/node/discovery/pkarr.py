@@ -10,10 +10,11 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
 from functools import partial
 from http import HTTPStatus
+from math import inf
 
 import anyio
 
-from kukuri_sidecar.errors import DecodeError, RateLimited, RelayUnavailable, SidecarError
+from kukuri_sidecar.errors import DecodeError, RateLimited, Refused, RelayUnavailable, SidecarError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.http import HttpAnswer, HttpClient
 from kukuri_sidecar.net.proxies import proxy_for
@@ -27,6 +28,7 @@ from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.endpoint_info import EndpointData, parse_packet, sign_endpoint_data
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
 REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
@@ -35,6 +37,8 @@ KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a record after this time
 # Pause this long after a 429 without a usable Retry-After; iroh-dns-server allows another write by then.
 PAUSE_S = 4.0
 MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
+# Once a relay has been seen to serve our record, writes within this time are not read back, to save requests.
+VERIFIED_S = 60.0
 
 
 class PkarrRecords:
@@ -61,7 +65,6 @@ class PkarrRecords:
         self._own_addresses = own_addresses
         self._ttl_s = ttl_s
         self._wall_ms = wall_ms
-        self._last_us = 0
         self._said = EndpointData()
 
     @property
@@ -100,7 +103,8 @@ class PkarrRecords:
                 if isinstance(answer, SidecarError):
                     failures.append(answer)
                 elif answer and answer.timestamp_us > newest_us and (found := self._read(answer)):
-                    newest_us = answer.timestamp_us
+                    if not self._freshness.is_future(answer.timestamp_us):
+                        newest_us = answer.timestamp_us
                     yield found
         if failures and len(failures) == len(questions):
             raise failures[0]
@@ -115,13 +119,29 @@ class PkarrRecords:
             self._said = data
             for relay in self._relays:
                 await relay.close()
-        self._last_us = max(self._wall_ms() * 1000, self._last_us + 1)
-        packet = sign_endpoint_data(self._identity, data, self._last_us, ttl_s=self._ttl_s)
-        async with aclosing(as_answered([partial(relay.put, packet) for relay in self._relays])) as answers:
+        now_us = self._wall_ms() * 1000
+        writes = [partial(self._store, relay, data, now_us) for relay in self._relays]
+        async with aclosing(as_answered(writes)) as answers:
             failures = [answer async for answer in answers if answer]
         if failures and len(failures) == len(self._relays):
             raise failures[0]
         return len(self._relays) - len(failures)
+
+    async def _store(self, relay: _Relay, data: EndpointData, now_us: int) -> None:
+        """Store our record at one relay. Raises Refused if the relay keeps serving another one.
+
+        If the relay holds a record with a later date (signed while our clock was ahead), ours is dated just
+        after that record and sent once more.
+        """
+        for _ in range(2):
+            relay.newest_us = min(max(now_us, relay.newest_us + 1), MAX_SEQ)
+            if await relay.put(sign_endpoint_data(self._identity, data, relay.newest_us, ttl_s=self._ttl_s)):
+                return
+        raise Refused(
+            "a pkarr relay keeps a record of our id with a later date: check the clock, and whether another "
+            "machine uses this identity",
+            reason="not stored",
+        )
 
     def _read(self, packet: SignedPacket) -> Discovered | None:
         """Decode a packet; return None if it is not an endpoint record or is a replayed old record."""
@@ -151,6 +171,8 @@ class _Relay:
         self._pace = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
         # Retry-After is tracked per HTTP method, because iroh's public relay rate-limits only PUT.
         self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)
+        self.newest_us = 0  # The latest timestamp of our own record that we sent to this relay or saw there.
+        self._verified_until = -inf
 
     async def close(self) -> None:
         await self._client.close()
@@ -167,11 +189,27 @@ class _Relay:
         except DecodeError as exc:
             raise self._unavailable(exc.reason) from None
 
-    async def put(self, packet: SignedPacket) -> None:
-        """Store ``packet``. Raises RelayUnavailable when the relay rejects it."""
+    async def put(self, packet: SignedPacket) -> bool:
+        """Send ``packet``; return False if the relay keeps a newer one. Raises RelayUnavailable if rejected.
+
+        The record is read back, because some relays answer an outdated packet with success and drop it.
+        """
         answer = await self._request("PUT", packet.public_key, packet.to_relay_payload())
-        if not HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
+        is_accepted = HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES
+        if not is_accepted and answer.status != HTTPStatus.CONFLICT:
             raise self._unavailable(f"status {answer.status}")
+        if is_accepted and anyio.current_time() < self._verified_until:
+            return True
+        try:
+            served = await self.get(packet.public_key)
+        except SidecarError:
+            return is_accepted
+        if served and served.is_newer_than(packet):
+            self.newest_us = served.timestamp_us
+            return False
+        if served == packet:
+            self._verified_until = anyio.current_time() + VERIFIED_S
+        return is_accepted
 
     async def _request(self, method: str, key: EndpointId, body: bytes = b"") -> HttpAnswer:
         now = anyio.current_time()
