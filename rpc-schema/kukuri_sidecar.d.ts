@@ -57,7 +57,7 @@ export interface CancelParams {
 /** Result of one check. */
 export interface CheckResult {
   /** The check. */
-  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
+  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
   /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
   /** What was observed, as English text. It contains no addresses, ids or paths, except for the topic ids of `topic.same_id`. */
@@ -254,7 +254,7 @@ export interface DiagnosticsResultEvent {
   /** `id` of the `diagnostics.run` request. */
   request_id: string | number | null;
   /** The check. */
-  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
+  id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
   /** `ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it. */
   status: "fail" | "ok" | "skipped" | "warn";
   /** What was observed, as English text. */
@@ -268,7 +268,7 @@ export interface DiagnosticsResultEvent {
 /** Params of `diagnostics.run`. */
 export interface DiagnosticsRunParams {
   /** The checks to run; null: all. Default: null. */
-  checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
+  checks?: Array<"bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound"> | null;
   /** Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far. Default: 10000. */
   timeout_ms?: number;
   /** true: also return a text report that can be shared safely, for instance in a bug report. Default: false. */
@@ -444,6 +444,15 @@ export interface HealthGetResult {
   peers: PeerHealth;
   topics: TopicHealth;
   messages: MessageHealth;
+}
+
+/** Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes. */
+export interface IdentityDuplicateEvent {
+  type: "identity.duplicate";
+  /** The id that is used twice: ours or a peer's. */
+  endpoint_id: string;
+  /** The peer that claims this about our own id; the claim cannot be verified. null: this node was itself connected to both processes of a peer. */
+  reported_by: string | null;
 }
 
 /** Params of `identity.rotate`. */
@@ -1393,9 +1402,9 @@ export interface TopicPublishedEvent {
   topic_id: string;
   /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. */
-  state: "acked" | "expired" | "failed";
-  /** Number of neighbours that have acknowledged it. */
+  /** `acked`: two neighbours have received it, or the only one that can accept it. `refused`: it is signed, and most neighbours that got it report a clock by which it is too new or too old; `diagnostics.run` shows the difference. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. */
+  state: "acked" | "expired" | "failed" | "refused";
+  /** Number of neighbours that have acknowledged it, except those that refuse it. */
   acked_by: number;
 }
 
@@ -1415,7 +1424,7 @@ export interface TopicStateEvent {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent);
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {

@@ -53,7 +53,7 @@ class CancelParams(TypedDict, total=False):
 
 class CheckResult(TypedDict, total=False):
     """Result of one check."""
-    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
+    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
     """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
     """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
@@ -238,7 +238,7 @@ class DiagnosticsResultEvent(EventHeader, total=False):
     type: Required[Literal["diagnostics.result"]]
     request_id: Required[str | int | None]
     """`id` of the `diagnostics.run` request."""
-    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
+    id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
     """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
     """`ok`, `warn`: works with limitations, `fail`: a problem was found, `skipped`: the check does not apply, or an earlier problem prevents it."""
@@ -251,7 +251,7 @@ class DiagnosticsResultEvent(EventHeader, total=False):
 
 class DiagnosticsRunParams(TypedDict, total=False):
     """Params of `diagnostics.run`."""
-    checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
+    checks: list[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]] | None
     """The checks to run; null: all."""
     timeout_ms: int
     """Time limit in milliseconds. Checks that are not finished by then are judged by what is known so far."""
@@ -412,6 +412,14 @@ class HealthGetResult(TypedDict, total=False):
     peers: Required[PeerHealth]
     topics: Required[TopicHealth]
     messages: Required[MessageHealth]
+
+class IdentityDuplicateEvent(EventHeader, total=False):
+    """Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes."""
+    type: Required[Literal["identity.duplicate"]]
+    endpoint_id: Required[str]
+    """The id that is used twice: ours or a peer's."""
+    reported_by: Required[str | None]
+    """The peer that claims this about our own id; the claim cannot be verified. null: this node was itself connected to both processes of a peer."""
 
 class IdentityRotateParams(TypedDict, total=False):
     """Params of `identity.rotate`."""
@@ -1287,10 +1295,10 @@ class TopicPublishedEvent(EventHeader, total=False):
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
-    state: Required[Literal["acked", "expired", "failed"]]
-    """`acked`: two neighbours have received it, or the only one. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."""
+    state: Required[Literal["acked", "expired", "failed", "refused"]]
+    """`acked`: two neighbours have received it, or the only one that can accept it. `refused`: it is signed, and most neighbours that got it report a clock by which it is too new or too old; `diagnostics.run` shows the difference. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."""
     acked_by: Required[int]
-    """Number of neighbours that have acknowledged it."""
+    """Number of neighbours that have acknowledged it, except those that refuse it."""
 
 class TopicStateEvent(EventHeader, total=False):
     """The state of a topic or its number of neighbours has changed. At most one such event is sent per topic and second, with the latest state."""
@@ -1306,7 +1314,7 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.endpoint_info import parse_packet
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.gossip_messages import FrameReader, decode, decode_with_trailer
 from kukuri_sidecar.wire.hashes import derive_topic_id
+from kukuri_sidecar.wire.hello_message import decode_hello
 from kukuri_sidecar.wire.hole_punch_message import decode_whereabouts
 from kukuri_sidecar.wire.hpke import open_sealed
 from kukuri_sidecar.wire.http_date import decode_http_date
@@ -73,6 +74,7 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "gossip_with_trailer": decode_with_trailer,
     "frames": lambda data: FrameReader(512).feed(data),
     "peer_data": decode_peer_data,
+    "hello": decode_hello,
     "whereabouts": decode_whereabouts,
     "capabilities": decode_capabilities,
     "envelope": parse_envelope,

@@ -103,6 +103,7 @@ CheckId = Literal[
     "captive_portal",
     "udp.egress",
     "clock.skew",
+    "identity.unique",
     "dns.resolver",
     "profile",
     "limits",

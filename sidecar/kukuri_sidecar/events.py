@@ -131,6 +131,23 @@ class PeerStateEvent(Event, tag="peer.state"):
     ]
 
 
+class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
+    """Two running processes use one endpoint id, usually because a profile folder was copied.
+
+    Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is
+    sent at most once in 5 minutes.
+    """
+
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The id that is used twice: ours or a peer's.")]
+    reported_by: Annotated[
+        EndpointIdHex | None,
+        Meta(
+            description="The peer that claims this about our own id; the claim cannot be verified. null: "
+            "this node was itself connected to both processes of a peer."
+        ),
+    ]
+
+
 class TopicStateEvent(Event, tag="topic.state"):
     """The state of a topic or its number of neighbours has changed.
 
@@ -411,14 +428,18 @@ class TopicPublishedEvent(Event, tag="topic.published"):
         MessageIdHex, Meta(description="Id of the message, from the result of `topic.publish`.")
     ]
     state: Annotated[
-        Literal["acked", "expired", "failed"],
+        Literal["acked", "refused", "expired", "failed"],
         Meta(
-            description="`acked`: two neighbours have received it, or the only one. `expired`: not "
+            description="`acked`: two neighbours have received it, or the only one that can accept it. "
+            "`refused`: it is signed, and most neighbours that got it report a clock by which it is too new "
+            "or too old; `diagnostics.run` shows the difference. `expired`: not "
             "acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was "
             "left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."
         ),
     ]
-    acked_by: Annotated[int, Meta(description="Number of neighbours that have acknowledged it.")]
+    acked_by: Annotated[
+        int, Meta(description="Number of neighbours that have acknowledged it, except those that refuse it.")
+    ]
 
 
 class LogEvent(Event, tag="log"):
@@ -452,6 +473,7 @@ EVENTS: tuple[type[Event], ...] = (
     DiagnosticsResultEvent,
     SourceChangedEvent,
     PeerStateEvent,
+    IdentityDuplicateEvent,
     TopicStateEvent,
     PeerFoundEvent,
     PublishedEvent,

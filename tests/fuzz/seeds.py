@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
+from kukuri_sidecar.wire.hello_message import CopyStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL_V2
@@ -78,6 +79,7 @@ _PACKET = sign_endpoint_data(SECRET, EndpointData((), ("https://r.example/",)), 
 _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
+    "hello": [encode_hello(HelloAnswer(1, CopyStatus.NONE, 2, 3))],
     "whereabouts": [encode_whereabouts(HolePunchMessage(1, True, None, (SocketAddr("192.0.2.1", 1),)))],
     "dns_question": [encode_question("_iroh.key.example", 1)],
     "tracker_record": [_RECORD],

@@ -32,6 +32,7 @@ TITLES = {  # maps each check id to its title, in display order
     "relay.each": "relays",
     "local.multicast": "local network",
     "clock.skew": "clock",
+    "identity.unique": "identity",
     "bootstrap.configured": "named peers",
     "bootstrap.each": "reaching peers",
     "peer.version": "protocol",

@@ -14,7 +14,13 @@ from kukuri_sidecar import common_types
 from kukuri_sidecar.figures import Component, Components
 from kukuri_sidecar.node.config.fields import Config, RelayConfig
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
-from kukuri_sidecar.node.diagnostics.checks import CHECKS, MAX_SKEW_S, MIN_FREE_BYTES, by_cause
+from kukuri_sidecar.node.diagnostics.checks import (
+    CHECKS,
+    MAX_PEER_SKEW_S,
+    MAX_SKEW_S,
+    MIN_FREE_BYTES,
+    by_cause,
+)
 from kukuri_sidecar.node.diagnostics.findings import (
     BootstrapPeer,
     Carrier,
@@ -131,6 +137,14 @@ CASES: list[tuple[Found, list[str]]] = [
     (found(relays=(Relay(GOOD, MAX_SKEW_S),)), []),
     (found(relays=(Relay(GOOD, MAX_SKEW_S + 0.1),)), ["clock_wrong"]),
     (found(relays=(Relay(GOOD, -MAX_SKEW_S - 0.1),)), ["clock_wrong"]),
+    (found({"ahead_of_peers_s": (MAX_PEER_SKEW_S, -MAX_PEER_SKEW_S)}, relays=()), []),
+    (found({"ahead_of_peers_s": (MAX_PEER_SKEW_S + 0.1,)}, relays=()), ["clocks_differ"]),
+    (found({"ahead_of_peers_s": (-100, -100, 0)}, relays=()), ["clock_wrong"]),
+    (found({"ahead_of_peers_s": (100, 100, 0, 0)}, relays=()), ["clocks_differ"]),
+    (found({"ahead_of_peers_s": (100, -100)}, relays=()), ["clocks_differ"]),
+    (found({"ahead_of_peers_s": (100, 100)}), ["clocks_differ"]),  # the servers agree with our clock
+    (found({"copy_reports": 1}), ["identity_copied"]),
+    (found({"copied_peers": 1}), ["peer_identity_copied"]),
     (found(relays=(Relay(SILENT), Relay(GOOD))), []),  # one working relay is enough
     (found(relays=(Relay(SILENT),)), ["pkarr_dead"]),
     (found(carriers=()), []),

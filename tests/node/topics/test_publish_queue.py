@@ -9,6 +9,7 @@ import pytest
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Event, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, MAX_AHEAD_MS
 from kukuri_sidecar.node.topics.publish_queue import (
     CONFIRM_NEIGHBORS,
     MAX_OPEN_RECEIPTS,
@@ -18,15 +19,25 @@ from kukuri_sidecar.node.topics.publish_queue import (
     QueuedMessage,
     Receipts,
 )
-from kukuri_sidecar.wire.ids import MessageId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 pytestmark = pytest.mark.anyio
 
 TOPIC, OTHER_TOPIC = TopicId(b"\1" * 32), TopicId(b"\2" * 32)
+PEER = EndpointId(b"p" * 32)
 
 
 def name(number: int) -> MessageId:
     return MessageId(number.to_bytes(32, "big"))
+
+
+class Clocks(dict):
+    """The time that each peer's clock shows."""
+
+    clock_ms = dict.get
+
+    def refresh(self, peer: EndpointId) -> None:
+        """Do nothing: these clocks never change."""
 
 
 class Told:
@@ -73,7 +84,7 @@ async def queue(timer_queue: TimerQueue, told: Told) -> Queue:
 
 @pytest.fixture
 async def receipts(timer_queue: TimerQueue, told: Told) -> Receipts:
-    return Receipts(timer_queue, told.emit)
+    return Receipts(timer_queue, told.emit, Clocks())
 
 
 def message(number: int, ttl_s: float = 30.0) -> QueuedMessage:
@@ -197,12 +208,12 @@ async def test_every_queued_message_has_exactly_one_fate(
 async def test_two_acknowledgements_confirm_a_message(receipts: Receipts, told: Told) -> None:
     receipt = receipts.open(TOPIC, name(1))
     receipt.sent_to = 5
-    receipt.note_ack()
+    receipt.note_ack(PEER)
     assert told.take() == []
-    receipt.note_ack()
+    receipt.note_ack(PEER)
     assert told.take() == [(1, "acked", CONFIRM_NEIGHBORS)]
     for _ in range(3):
-        receipt.note_ack()  # the other acknowledgements come later
+        receipt.note_ack(PEER)  # the other acknowledgements come later
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
     assert told.take() == []
     assert len(receipts) == 0
@@ -211,7 +222,7 @@ async def test_two_acknowledgements_confirm_a_message(receipts: Receipts, told: 
 async def test_an_only_neighbour_is_enough(receipts: Receipts, told: Told) -> None:
     receipt = receipts.open(TOPIC, name(1))
     receipt.sent_to = 1
-    receipt.note_ack()
+    receipt.note_ack(PEER)
     assert told.take() == [(1, "acked", 1)]
 
 
@@ -223,14 +234,14 @@ async def test_too_few_acknowledgements_expire_at_the_moment_with_their_number(
     receipt = receipts.open(TOPIC, name(1))
     receipt.sent_to = 3
     for _ in range(acks):
-        receipt.note_ack()
+        receipt.note_ack(PEER)
     await anyio.sleep(RECEIPT_TIMEOUT_S - 0.001)
     assert told.events == []
     await anyio.sleep(0.002)
     assert [round(at - start, 6) for at, _ in told.events] == [RECEIPT_TIMEOUT_S]
     assert told.take() == [(1, "expired", acks)]
-    receipt.note_ack()
-    receipt.note_ack()
+    receipt.note_ack(PEER)
+    receipt.note_ack(PEER)
     assert told.take() == []
 
 
@@ -247,9 +258,9 @@ async def test_a_message_published_twice_is_confirmed_twice(receipts: Receipts, 
     await anyio.sleep(10)
     second = receipts.open(TOPIC, name(1))
     second.sent_to = 2
-    first.note_ack()
-    second.note_ack()
-    first.note_ack()
+    first.note_ack(PEER)
+    second.note_ack(PEER)
+    first.note_ack(PEER)
     assert told.take() == [(1, "acked", 2)]
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
     assert told.take() == [(1, "expired", 1)]
@@ -258,7 +269,7 @@ async def test_a_message_published_twice_is_confirmed_twice(receipts: Receipts, 
 async def test_the_same_message_in_two_topics_is_two_messages(receipts: Receipts, told: Told) -> None:
     one, other = receipts.open(TOPIC, name(1)), receipts.open(OTHER_TOPIC, name(1))
     one.sent_to = other.sent_to = 1
-    other.note_ack()
+    other.note_ack(PEER)
     assert [event for _, event in told.events] == [
         TopicPublishedEvent(OTHER_TOPIC.hex(), name(1).hex(), "acked", 1)
     ]
@@ -270,7 +281,7 @@ async def test_awaited_confirmations_have_a_most(receipts: Receipts, told: Told)
         receipts.open(TOPIC, name(9999))
     assert caught.value.details == {"limit": "open_receipts", "max": MAX_OPEN_RECEIPTS, "retry_at_ms": None}
     opened[5].sent_to = 1
-    opened[5].note_ack()
+    opened[5].note_ack(PEER)
     receipts.open(TOPIC, name(9999))
     assert len(receipts) == MAX_OPEN_RECEIPTS
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
@@ -286,5 +297,29 @@ async def test_what_was_promised_in_a_queue_is_counted_beyond_the_most(
         receipts.open(TOPIC, name(number))
     receipt = receipts.open(TOPIC, name(9999), promised=True)
     receipt.sent_to = 1
-    receipt.note_ack()
+    receipt.note_ack(PEER)
     assert told.take() == [(9999, "acked", 1)]
+
+
+@pytest.mark.parametrize(
+    ("ages_ms", "state", "acked_by"),
+    [
+        ([-MAX_AHEAD_MS - 1], "refused", 0),
+        ([-MAX_AHEAD_MS], "acked", 1),
+        ([MAX_AGE_MS], "acked", 1),
+        ([MAX_AGE_MS + 1], "refused", 0),
+        ([None], "acked", 1),
+        ([-100_000, 0], "acked", 1),
+        ([-100_000, 0, -100_000], "refused", 1),
+        ([-100_000, 0, 0], "acked", 2),
+    ],
+)
+async def test_a_neighbour_whose_clock_rejects_a_message_does_not_confirm_it(
+    timer_queue: TimerQueue, told: Told, ages_ms: list[int | None], state: str, acked_by: int
+) -> None:
+    clocks = Clocks({name(number): age_ms for number, age_ms in enumerate(ages_ms)})
+    receipt = Receipts(timer_queue, told.emit, clocks).open(TOPIC, name(1), signed_ms=0)
+    for step in (receipt.note_sent, receipt.note_ack):
+        for peer in clocks:
+            step(peer)
+    assert told.take() == [(1, state, acked_by)]

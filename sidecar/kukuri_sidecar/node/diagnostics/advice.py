@@ -12,6 +12,12 @@ ADVICE = {
     "connections. Open any web page in a browser and sign in.",
     "clock_wrong": "The clock of this machine is wrong: records and signatures of others look too old or too "
     "new. Switch automatic time on.",
+    "clocks_differ": "The clocks of this machine and of a peer differ, so signed messages between them are "
+    "refused. Switch automatic time on, on both machines.",
+    "identity_copied": "If this profile folder or its key was copied to another machine, each copy gets only "
+    "some of the messages. End one of them, or give it a new profile folder.",
+    "peer_identity_copied": "A peer runs twice with one identity, and each copy gets only some of the "
+    "messages. Its owner should end one of them, or give it a new profile folder.",
     "dns_dead": "The DNS servers do not answer. Check the router, or set `dns.servers` to ones that do.",
     "dns_blocks_names": "The DNS servers answer, but do not know the names of public servers. The network "
     "blocks them or has no way out; name hosts by their addresses in `dht.bootstrap_nodes`.",

@@ -24,12 +24,15 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.node.diagnostics.findings import Found, Reach, Snapshot, best
 from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
 # The tolerated clock skew is below the 90 s for which signed messages are valid, and well above the 1 s
 # resolution of HTTP dates.
 MAX_SKEW_S = 60.0
+# If two clocks differ by more than this, the slower side refuses the signed messages of the faster side.
+MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
 # Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
 MIN_FREE_BYTES = 10 << 20  # Warn if less disk space is free; the profile folder can grow to 8 MB.
@@ -93,7 +96,25 @@ def udp_egress(found: Found) -> CheckVerdict:
 
 
 def clock_skew(found: Found) -> CheckVerdict:
-    """Compare our clock with the time that servers report."""
+    """Compare our clock with those of servers and peers; a single peer cannot prove that ours is wrong."""
+    by_servers, peers = _clock_by_servers(found), found.now.ahead_of_peers_s
+    if _is_failing(by_servers) or not peers:
+        return by_servers
+    ahead = [skew_s for skew_s in peers if skew_s > MAX_PEER_SKEW_S]
+    behind = [-skew_s for skew_s in peers if skew_s < -MAX_PEER_SKEW_S]
+    way, skews = ("ahead of", ahead) if len(ahead) >= len(behind) else ("behind", behind)
+    asked = _count(len(peers), "peer")
+    if not skews:
+        return CheckVerdict("ok", f"within {MAX_PEER_SKEW_S:.0f} s of the time reported by {asked}")
+    evidence = f"{sorted(skews)[len(skews) // 2]:.0f} s {way} the time reported by {len(skews)} of {asked}"
+    if by_servers.status == "ok":
+        return CheckVerdict("warn", f"{evidence}, but {by_servers.evidence}", "clocks_differ")
+    if len(skews) > max(1, len(peers) / 2):
+        return CheckVerdict("fail", evidence, "clock_wrong")
+    return CheckVerdict("warn", evidence, "clocks_differ")
+
+
+def _clock_by_servers(found: Found) -> CheckVerdict:
     if any(relay.certificate == "date" for relay in found.relays or ()):
         return CheckVerdict("fail", "the certificate of a server is not valid at this time", "clock_wrong")
     ahead = [relay.ahead_s for relay in found.relays or () if relay.ahead_s is not None]
@@ -125,6 +146,20 @@ def dns_resolver(found: Found) -> CheckVerdict:
 
 
 # --- this node -------------------------------------------------------------------------------------------
+
+
+def identity_unique(found: Found) -> CheckVerdict:
+    """Check whether two processes use one endpoint id. For our own id we have only the word of peers."""
+    now = found.now
+    if now.copy_reports:
+        evidence = f"{_count(now.copy_reports, 'peer')} reported a second process with our endpoint id"
+        return CheckVerdict("warn", evidence, "identity_copied")
+    if now.copied_peers:
+        evidence = f"{_count(now.copied_peers, 'peer')} answered from two processes at once"
+        return CheckVerdict("warn", evidence, "peer_identity_copied")
+    if not now.ahead_of_peers_s:
+        return _skipped("no peer is connected that could tell")
+    return CheckVerdict("ok", "no peer has reported a copy")
 
 
 def profile(found: Found) -> CheckVerdict:
@@ -400,7 +435,8 @@ _UDP = ("dht_hosts", "peers", "resolver", "relays")  # the probes that `udp_egre
 CHECKS: tuple[Check, ...] = (
     _check("captive_portal", captive_portal, "relays"),
     _check("udp.egress", udp_egress, *_UDP),
-    _check("clock.skew", clock_skew, "relays"),
+    _check("clock.skew", clock_skew, "relays", "peers", "topics"),
+    _check("identity.unique", identity_unique, "peers", "topics"),
     _check("dns.resolver", dns_resolver, *_UDP),
     _check("profile", profile, "disk"),
     _check("limits", limits, "peers", "topics"),

@@ -117,6 +117,10 @@ class Snapshot:
     is_multicast_port_taken: bool = False
     is_local_network_forbidden: bool = False  # True if macOS denies this app access to the local network.
     is_port_mapped: bool = False  # the router forwards a port to us
+    # How far our clock is ahead of the clock of each connected sidecar that has told its time.
+    ahead_of_peers_s: tuple[float, ...] = ()
+    copy_reports: int = 0  # Number of peers that recently reported a second process with our endpoint id.
+    copied_peers: int = 0  # Number of peers whose endpoint id we recently saw in two processes.
 
 
 @dataclass(slots=True)

@@ -16,6 +16,7 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
     dht = services.dht.figures()
     local = services.discovery.local_network
     last_ms = health.messages.last_received_ms
+    duplicates = services.peers.hellos.duplicates()
     return Snapshot(
         config=node.config,
         components=health.components,
@@ -33,4 +34,7 @@ def look(node: ProbeContext, insight: Insight) -> Snapshot:
         is_port_mapped=services.local.mapped is not None,
         is_multicast_port_taken=local is not None and local.is_port_taken,
         is_local_network_forbidden=local is not None and local.is_forbidden,
+        ahead_of_peers_s=services.peers.hellos.ahead_s(),
+        copy_reports=duplicates.count(node.own_id),
+        copied_peers=len(duplicates) - duplicates.count(node.own_id),
     )

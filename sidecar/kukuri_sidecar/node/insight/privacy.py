@@ -11,6 +11,7 @@ from kukuri_sidecar.wire.ids import TopicId
 
 PEERS_SEE = "peers that we connect to see our endpoint id and IP address"
 RELAYED_PEERS_SEE = "peers that we connect to see our endpoint id and our relay, not our IP address"
+SIDECARS_SEE = "sidecars among them also see our clock and whether we have restarted"
 MEMBERS_SEE = "members of our topics learn our endpoint id and our addresses, and tell other members"
 RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay, and tell other members"
 
@@ -30,6 +31,8 @@ def describe(node: NodeView) -> Privacy:
     joined = [topic.topic_id for topic in node.topics.list(None)]
     is_hidden = node.context.config.relay.mode == "only"
     observable = [RELAYED_PEERS_SEE if is_hidden else PEERS_SEE]
+    if node.context.config.gossip.announce_capabilities:
+        observable[0] += f"; {SIDECARS_SEE}"
     if joined:
         observable.append(RELAYED_MEMBERS_SEE if is_hidden else MEMBERS_SEE)
     for service in node.context.services:

@@ -28,6 +28,7 @@ from kukuri_sidecar.node.peers.dial_back import DialBack
 from kukuri_sidecar.node.peers.dial_rate_limit import DialRateLimit
 from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.eviction import EvictionPolicy
+from kukuri_sidecar.node.peers.hellos import Hellos
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, rtt_ms
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
@@ -75,6 +76,7 @@ class PeerPool(Service):
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
         self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
+        self.hellos = Hellos(context)
         self._upgrades = PathUpgrades(
             config=config,
             records=self._peers,
@@ -430,6 +432,7 @@ class PeerPool(Service):
             **self._rate_limit.fill(),
             **self.reputation.fill(),
             **self.book.fill(),
+            **self.hellos.fill(),
         }
 
     @property
@@ -477,6 +480,7 @@ class PeerPool(Service):
             spare.close(0, "superseded")
         self._upgrades.established(connection)
         self._dial_back.established(connection)
+        self.hellos.established(connection)
         if first:
             self.reputation.conduct.connected(endpoint_id, anyio.current_time())
             peer.connected_ms = self._wall_ms()
@@ -491,6 +495,7 @@ class PeerPool(Service):
         """Record that a connection closed; its user calls this exactly once."""
         self._punches.end(connection)
         self._dial_back.lost(connection)
+        self.hellos.lost(connection)
         peer = self._peers.get(connection.peer)
         if peer is None or connection not in peer.connections:
             return
@@ -518,6 +523,7 @@ class PeerPool(Service):
     def noted(self, connection: Connection, data: bytes) -> None:
         """Handle a QUIC datagram of a peer."""
         self._punches.noted(connection, data)
+        self.hellos.noted(connection, data)
 
     def _tell_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Report a changed path, whether the connection migrated or another one took over."""

@@ -450,7 +450,7 @@ class GossipLink:
             for entry in self._unacked:
                 stream_id, offset, receipt = entry
                 if connection.acked(stream_id) >= offset:
-                    receipt.note_ack()
+                    receipt.note_ack(self.peer)
                 else:
                     waiting.append(entry)
             self._unacked = waiting

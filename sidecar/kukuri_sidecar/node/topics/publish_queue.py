@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, Protocol
 
 import anyio
 from msgspec import Struct
 
-from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, MAX_AHEAD_MS, Mode
+from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 MAX_QUEUED_MESSAGES = 64  # This many messages may wait in each topic that has no neighbour.
@@ -23,13 +25,38 @@ RECEIPT_TIMEOUT_S = 30.0
 CONFIRM_NEIGHBORS = 2
 
 
+class PeerClocks(Protocol):
+    """The wall clocks of connected peers."""
+
+    def refresh(self, peer: EndpointId) -> None:
+        """Ask the peer for its clock again."""
+
+    def clock_ms(self, peer: EndpointId) -> int | None:
+        """Return the Unix time that the peer's clock shows now; None if it is unknown."""
+
+
+def signed_at_ms(mode: Mode, content: bytes) -> int | None:
+    """Return the timestamp that receivers of a message compare with their clock; None if there is none."""
+    try:
+        envelope = None if mode is Mode.RAW else parse_envelope(content)
+    except DecodeError:
+        return None
+    return envelope.ts_ms if envelope else None
+
+
 @dataclass(eq=False, slots=True)
 class Receipt:
-    """Counts the neighbours whose QUIC stack has acknowledged one message."""
+    """Counts the neighbours whose QUIC stack has acknowledged one message.
+
+    A neighbour counts in ``refused_by`` instead of ``acked_by`` if its clock makes it reject ``signed_ms``.
+    """
 
     on_change: Callable[[Receipt], None]
+    clocks: PeerClocks
+    signed_ms: int | None
     sent_to: int = 0
     acked_by: int = 0
+    refused_by: int = 0
     _peers: dict[EndpointId, None] = field(default_factory=dict)
 
     def note_sent(self, peer: EndpointId) -> bool:
@@ -38,12 +65,22 @@ class Receipt:
             return False
         self._peers[peer] = None
         self.sent_to += 1
+        if self.signed_ms is not None:
+            self.clocks.refresh(peer)
         return True
 
-    def note_ack(self) -> None:
-        """Record that another neighbour has acknowledged the whole message."""
-        self.acked_by += 1
+    def note_ack(self, peer: EndpointId) -> None:
+        """Record that ``peer`` has acknowledged the whole message."""
+        if self._is_refused_by(peer):
+            self.refused_by += 1
+        else:
+            self.acked_by += 1
         self.on_change(self)
+
+    def _is_refused_by(self, peer: EndpointId) -> bool:
+        if self.signed_ms is None or (clock_ms := self.clocks.clock_ms(peer)) is None:
+            return False
+        return not -MAX_AHEAD_MS <= clock_ms - self.signed_ms <= MAX_AGE_MS
 
 
 class QueuedMessage(Struct, frozen=True):
@@ -116,12 +153,13 @@ class Queue:
 
 
 class Receipts:
-    """Reports each tracked message as ``acked`` once enough neighbours acknowledge it, or as ``expired``.
+    """Reports each tracked message as ``acked``, ``refused`` or ``expired``.
 
     A message that is published twice has two receipts and causes two events.
     """
 
-    def __init__(self, timer_queue: TimerQueue, emit: Emit) -> None:
+    def __init__(self, timer_queue: TimerQueue, emit: Emit, clocks: PeerClocks) -> None:
+        self._clocks = clocks
         self._timer_queue = timer_queue
         self._emit = emit
         self._open: dict[Receipt, tuple[TopicId, MessageId]] = {}
@@ -144,7 +182,14 @@ class Receipts:
                 retry_at_ms=None,
             )
 
-    def open(self, topic_id: TopicId, message_id: MessageId, *, promised: bool = False) -> Receipt:
+    def open(
+        self,
+        topic_id: TopicId,
+        message_id: MessageId,
+        signed_ms: int | None = None,
+        *,
+        promised: bool = False,
+    ) -> Receipt:
         """Start tracking a message's acknowledgements. Raises LimitReached at ``MAX_OPEN_RECEIPTS``.
 
         ``promised=True`` skips this limit. It is for queued messages, which were already accepted under the
@@ -152,7 +197,7 @@ class Receipts:
         """
         if not promised:
             self.require_room()
-        receipt = Receipt(self._on_ack)
+        receipt = Receipt(self._on_ack, self._clocks, signed_ms)
         self._open[receipt] = (topic_id, message_id)
         self._by_message.setdefault((topic_id, message_id), []).append(receipt)
         deadline = anyio.current_time() + RECEIPT_TIMEOUT_S
@@ -164,10 +209,12 @@ class Receipts:
         return self._by_message.get((topic_id, message_id), ())
 
     def _on_ack(self, receipt: Receipt) -> None:
-        if receipt.acked_by >= min(CONFIRM_NEIGHBORS, receipt.sent_to):
+        if receipt.acked_by >= CONFIRM_NEIGHBORS:
             self._settle(receipt, "acked")
+        elif receipt.acked_by + receipt.refused_by >= receipt.sent_to:
+            self._settle(receipt, "refused" if receipt.refused_by > receipt.acked_by else "acked")
 
-    def _settle(self, receipt: Receipt, state: Literal["acked", "expired"]) -> None:
+    def _settle(self, receipt: Receipt, state: Literal["acked", "refused", "expired"]) -> None:
         key = self._open.pop(receipt, None)
         if key:
             self._timer_queue.cancel(("receipt", receipt))

@@ -12,7 +12,7 @@ from kukuri_sidecar.events import Emit, TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.topics.envelopes import AUTHOR_PER_S, MAX_WAIT_S, OWN_BURST, Envelopes, Mode
-from kukuri_sidecar.node.topics.publish_queue import QueuedMessage, Receipts
+from kukuri_sidecar.node.topics.publish_queue import QueuedMessage, Receipts, signed_at_ms
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.buckets import TokenBucket
@@ -111,7 +111,7 @@ class Publisher:
             name = message_id(content)
         if topic.join.neighbors:
             if confirm:  # The limit on receipts was checked above, before the queue was sent.
-                self._receipts.open(topic.topic_id, name, promised=True)
+                self._receipts.open(topic.topic_id, name, signed_at_ms(topic.mode, content), promised=True)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
             return Published(name, "accepted", len(takers))
         wait_s = min(queue_ttl_s, MAX_WAIT_S) if is_signed else queue_ttl_s
@@ -139,7 +139,8 @@ class Publisher:
             if is_repeat:
                 content = self._envelopes.seal(topic.topic_id, content, neighbors_only=neighbors_only)
                 name = message_id(content)
-            receipt = self._receipts.open(topic.topic_id, message.message_id, promised=True)
+            signed_ms = signed_at_ms(topic.mode, content)
+            receipt = self._receipts.open(topic.topic_id, message.message_id, signed_ms, promised=True)
             if is_repeat:
                 topic.repeat_receipts[name] = receipt
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)

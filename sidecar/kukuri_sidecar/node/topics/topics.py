@@ -115,7 +115,7 @@ class Topics(Service):
             own_id, rng, content_hash, gossip_config(config), self._deliveries.accept, self._takes_copies
         )
         self.swarm = Swarm(core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried))
-        self._receipts = Receipts(timer_queue, emit)
+        self._receipts = Receipts(timer_queue, emit, peers.hellos)
         self._publisher = Publisher(
             config, self.swarm, self._receipts, self.counters, envelopes, self._instants, emit
         )

@@ -1,0 +1,215 @@
+"""Asks connected sidecars for their clock and process, to detect wrong clocks and copied identities.
+
+Requests go out when a connection is established and on demand, never periodically. Nothing is sent to plain
+iroh nodes, or while ``gossip.announce_capabilities`` is off.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cached_property
+from math import inf
+
+import anyio
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.events import IdentityDuplicateEvent
+from kukuri_sidecar.net.connection import Connection
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.wire.hello_message import (
+    CopyStatus,
+    HelloAnswer,
+    HelloRequest,
+    decode_hello,
+    encode_hello,
+)
+from kukuri_sidecar.wire.ids import EndpointId
+
+ATTEMPTS = (
+    3  # A request is sent this many times at most: datagrams get lost, and older sidecars never answer.
+)
+RETRY_S = 1.0
+# Answers that take longer than this are ignored, which keeps the error of a clock reading below 5 s.
+ANSWER_TIMEOUT_S = 10.0
+FRESH_S = 1.0  # ``refresh`` sends no request if the previous one is younger than this.
+ANSWERS_PER_S, ANSWERS_BURST = 2.0, 8.0  # Rate limit of our answers on each connection.
+# A duplicate identity is remembered for this long, and causes no second event meanwhile.
+DUPLICATE_KEPT_S = 300.0
+MAX_DUPLICATES = 64  # Further reports of duplicate identities are ignored until a remembered one expires.
+
+
+@dataclass(eq=False, slots=True)
+class _HelloExchange:
+    """The requests and answers on one connection. Times are monotonic seconds."""
+
+    connection: Connection
+    connected_at: float
+    answers: TokenBucket = field(default_factory=lambda: TokenBucket(ANSWERS_PER_S, ANSWERS_BURST))
+    number: int = 0
+    asked_at: float = -inf
+    attempts: int = 0  # How often the current request was sent; 0 once it is answered.
+    instance: int | None = None  # The random number of the peer's process; None until it has answered.
+    alive_at: float = -inf  # When the last answered request was sent; the peer was still running then.
+    # The peer's Unix time minus our monotonic time, so that setting our own clock does not invalidate it.
+    offset_s: float = 0.0
+    is_copy: bool = False  # True once we have seen a second process with the peer's id.
+    claim: CopyStatus = CopyStatus.NONE  # What the peer last said about copies of our own identity.
+
+    def is_pending(self, now: float) -> bool:
+        return self.attempts > 0 and now <= self.asked_at + ANSWER_TIMEOUT_S
+
+    def overlaps(self, other: _HelloExchange) -> bool:
+        """Return whether the two connections lead to different processes that ran at the same time.
+
+        A restart never qualifies: the old process cannot answer a request sent after the new one connected.
+        """
+        is_concurrent = self.alive_at >= other.connected_at and other.alive_at >= self.connected_at
+        return is_concurrent and self.instance != other.instance
+
+
+class Hellos:
+    """Knows the clocks of connected sidecars, and reports endpoint ids that two processes use at once."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._own_id = context.secret.endpoint_id
+        self._exchanges: dict[EndpointId, dict[Connection, _HelloExchange]] = {}
+        # Maps (duplicate id, the peer that reported it or None if we saw it) to the entry's expiry time.
+        self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
+
+    def established(self, connection: Connection) -> None:
+        """Send a request on the new connection, and on the peer's older ones, which may lead to a copy."""
+        if not connection.is_iroh:
+            exchanges = self._exchanges.setdefault(connection.peer, {})
+            exchanges[connection] = _HelloExchange(connection, anyio.current_time())
+            for exchange in exchanges.values():
+                self._ask(exchange)
+
+    def lost(self, connection: Connection) -> None:
+        """Forget a closed connection."""
+        exchanges = self._exchanges.get(connection.peer, {})
+        if exchange := exchanges.pop(connection, None):
+            self._context.timer_queue.cancel(exchange)
+            if not exchanges:
+                del self._exchanges[connection.peer]
+
+    def noted(self, connection: Connection, data: bytes) -> None:
+        """Handle a QUIC datagram; anything but a hello message is ignored."""
+        exchange = self._exchanges.get(connection.peer, {}).get(connection)
+        if exchange is None or not self._is_on:
+            return
+        try:
+            message = decode_hello(data)
+        except DecodeError:
+            return
+        now = anyio.current_time()
+        if exchange.claim is not CopyStatus.SEEN:
+            exchange.claim = message.copy
+            if message.copy is CopyStatus.SEEN:
+                self._report(self._own_id, connection.peer)
+        if isinstance(message, HelloRequest):
+            self._answer(exchange, message, now)
+        elif message.number == exchange.number and exchange.is_pending(now):
+            self._answered(exchange, message, now)
+
+    def refresh(self, peer: EndpointId) -> None:
+        """Ask a peer for its clock again, because it may have been set since the last answer."""
+        now = anyio.current_time()
+        for one in self._exchanges.get(peer, {}).values():
+            if one.instance is not None and not one.is_pending(now) and now >= one.asked_at + FRESH_S:
+                self._ask(one)
+
+    def refresh_all(self) -> None:
+        """Call ``refresh`` for every connected sidecar."""
+        for peer in self._exchanges:
+            self.refresh(peer)
+
+    def is_waiting(self, patience_s: float) -> bool:
+        """Return whether a peer that was asked within the last ``patience_s`` has given no final answer."""
+        since = anyio.current_time() - patience_s
+        return any(
+            one.asked_at > since and (one.attempts or one.claim is CopyStatus.CHECKING)
+            for exchanges in self._exchanges.values()
+            for one in exchanges.values()
+        )
+
+    def clock_ms(self, peer: EndpointId) -> int | None:
+        """Return the Unix time that the peer's clock shows now; None if the peer has not told it."""
+        for one in reversed(self._exchanges.get(peer, {}).values()):
+            if one.instance is not None and self._is_on:
+                return round((anyio.current_time() + one.offset_s) * 1000)
+        return None
+
+    def ahead_s(self) -> tuple[float, ...]:
+        """Return how far our clock is ahead of each known clock of a peer."""
+        ours_ms, clocks = self._context.wall_ms(), map(self.clock_ms, self._exchanges)
+        return tuple((ours_ms - theirs_ms) / 1000 for theirs_ms in clocks if theirs_ms is not None)
+
+    def duplicates(self) -> list[EndpointId]:
+        """Return the ids recently seen in two processes; our own appears once per peer that reported it."""
+        self._expire()
+        return [endpoint_id for endpoint_id, _ in self._duplicates]
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
+        return {"duplicate_identities": (len(self.duplicates()), MAX_DUPLICATES)}
+
+    @property
+    def _is_on(self) -> bool:
+        return self._context.config.gossip.announce_capabilities
+
+    @cached_property
+    def _instance(self) -> int:
+        return self._context.rng.getrandbits(64)
+
+    def _ask(self, exchange: _HelloExchange) -> None:
+        exchange.number = (exchange.number + 1) % 256
+        exchange.asked_at, exchange.attempts = anyio.current_time(), 0
+        self._send_request(exchange, exchange.asked_at)
+
+    def _send_request(self, exchange: _HelloExchange, now: float) -> None:
+        if self._is_on:
+            exchange.attempts += 1
+            request = HelloRequest(exchange.number, self._copy_status(exchange, now))
+            exchange.connection.send_note(encode_hello(request))
+            retry_at = now + RETRY_S if exchange.attempts < ATTEMPTS else inf
+            self._context.timer_queue.set(exchange, retry_at, lambda now: self._send_request(exchange, now))
+
+    def _answer(self, exchange: _HelloExchange, request: HelloRequest, now: float) -> None:
+        if not exchange.answers.take(now):
+            return
+        status = self._copy_status(exchange, now)
+        answer = HelloAnswer(request.number, status, self._instance, self._context.wall_ms())
+        exchange.connection.send_note(encode_hello(answer))
+        # A peer ignores our requests until it has admitted us, which can take longer than all attempts.
+        if exchange.instance is None and exchange.attempts == ATTEMPTS and exchange.number == 1:
+            self._ask(exchange)
+
+    def _answered(self, exchange: _HelloExchange, answer: HelloAnswer, now: float) -> None:
+        self._context.timer_queue.cancel(exchange)
+        exchange.attempts, exchange.instance, exchange.alive_at = 0, answer.instance, exchange.asked_at
+        exchange.offset_s = answer.wall_ms / 1000 - (exchange.asked_at + now) / 2
+        peer = exchange.connection.peer
+        if copies := [one for one in self._exchanges[peer].values() if one.overlaps(exchange)]:
+            for one in (exchange, *copies):
+                if not one.is_copy:
+                    one.is_copy = True
+                    self._report(peer, None)
+                    self._ask(one)  # The request tells the copy, and is repeated if it gets lost.
+
+    def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:
+        if exchange.is_copy:
+            return CopyStatus.SEEN
+        same_id = self._exchanges[exchange.connection.peer].values()
+        is_open = len(same_id) > 1 and any(one.is_pending(now) for one in same_id)
+        return CopyStatus.CHECKING if is_open else CopyStatus.NONE
+
+    def _report(self, endpoint_id: EndpointId, witness: EndpointId | None) -> None:
+        self._expire()
+        if (endpoint_id, witness) not in self._duplicates and len(self._duplicates) < MAX_DUPLICATES:
+            self._duplicates[endpoint_id, witness] = anyio.current_time() + DUPLICATE_KEPT_S
+            self._context.emit(IdentityDuplicateEvent(endpoint_id.hex(), witness.hex() if witness else None))
+
+    def _expire(self) -> None:
+        self._duplicates = {key: at for key, at in self._duplicates.items() if anyio.current_time() < at}

@@ -1,0 +1,65 @@
+"""Messages with which a sidecar asks a connected sidecar for its clock and its process.
+
+    off  size
+      0     4  magic e1 53 48, version 01
+      4     1  number of the request, repeated in the answer
+      5     1  what the sender knows of copies of the receiver (``CopyStatus``)
+      6     8  only in an answer: a random number, chosen when the sender's node started
+     14     8  only in an answer: the sender's clock, Unix ms, signed
+
+A message travels in a QUIC DATAGRAM frame (RFC 9221). Integers are big-endian. The format is our own.
+"""
+
+from __future__ import annotations
+
+import struct
+from enum import IntEnum
+from typing import NamedTuple
+
+from kukuri_sidecar.errors import DecodeError
+
+_MAGIC = b"\xe1SH\x01"
+_REQUEST = struct.Struct(">4sBB")
+_ANSWER = struct.Struct(">4sBBQq")
+
+
+class CopyStatus(IntEnum):
+    """Whether the sender has seen a second process with the receiver's endpoint id."""
+
+    NONE = 0
+    CHECKING = 1  # The sender has several connections with that id, and not all of them have answered.
+    SEEN = 2
+
+
+class HelloRequest(NamedTuple):
+    """Asks for a ``HelloAnswer`` with the same ``number`` (0-255)."""
+
+    number: int
+    copy: CopyStatus
+
+
+class HelloAnswer(NamedTuple):
+    """The sender's unverified statement of its process (``instance``) and its clock."""
+
+    number: int
+    copy: CopyStatus
+    instance: int
+    wall_ms: int
+
+
+def encode_hello(message: HelloRequest | HelloAnswer) -> bytes:
+    """Return the encoded message."""
+    return (_ANSWER if isinstance(message, HelloAnswer) else _REQUEST).pack(_MAGIC, *message)
+
+
+def decode_hello(data: bytes) -> HelloRequest | HelloAnswer:
+    """Parse a message. Raises DecodeError("hello"), also for newer versions."""
+    if not data.startswith(_MAGIC) or len(data) not in (_REQUEST.size, _ANSWER.size):
+        raise DecodeError("hello", 0, "not a message of this version")
+    _, number, copy = _REQUEST.unpack_from(data)
+    if copy > CopyStatus.SEEN:
+        raise DecodeError("hello", 5, "unknown copy status")
+    if len(data) == _REQUEST.size:
+        return HelloRequest(number, CopyStatus(copy))
+    *_, instance, wall_ms = _ANSWER.unpack(data)
+    return HelloAnswer(number, CopyStatus(copy), instance, wall_ms)
