@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kukuri_sidecar.wire.capabilities import (
+    KNOWN,
     MAX_BYTES,
     OURS,
     Capability,
@@ -16,7 +17,7 @@ from kukuri_sidecar.wire.gossip_messages import IHave, decode, decode_with_trail
 from kukuri_sidecar.wire.peer_data import decode_peer_data, encode_peer_data
 
 
-@given(st.integers(0, int(OURS)).map(Capability))
+@given(st.integers(0, int(KNOWN)).map(Capability))
 def test_round_trip(capabilities: Capability) -> None:
     assert decode_capabilities(encode_capabilities(capabilities)) == capabilities
 
@@ -36,7 +37,7 @@ def test_the_bytes_on_the_wire() -> None:
 )
 def test_flags_of_the_future_are_tolerated_up_to_the_bound(size: int, is_read: bool) -> None:
     trailer = b"\xe1SC\x02" + b"\xff" * (size - 4)
-    assert (decode_capabilities(trailer) == OURS) is is_read
+    assert (decode_capabilities(trailer) == KNOWN) is is_read
 
 
 def test_both_carriers_are_invisible_to_others() -> None:

@@ -56,6 +56,7 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     successor = Node(_with_known_peers(state, node.peers), node.context.emit)
     node.profile = None  # the successor now owns the profile and will close it
     successor.providers.adopt(node.providers)
+    successor.history.adopt(node.history)
     return successor
 
 

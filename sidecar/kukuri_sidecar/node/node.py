@@ -12,6 +12,7 @@ from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.dht_service import DhtService
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
+from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.insight import Insight
 from kukuri_sidecar.node.live_config import LiveConfig
 from kukuri_sidecar.node.peers.bootstrap import BootstrapDialer
@@ -70,7 +71,9 @@ class Node:
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
-        self.topics = topics = add(Topics(context, peers, local.peer_data, endpoint.carried, self.rendezvous))
+        self.topics = topics = Topics(context, peers, local.peer_data, endpoint.carried, self.rendezvous)
+        self.history = add(History(context, topics, peers.reputation, state.profile, state.topics))
+        add(topics)
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))

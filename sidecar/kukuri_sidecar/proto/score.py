@@ -39,9 +39,10 @@ class Fault(StrEnum):
     FLOOD = "flood"  # The peer exceeded the rate limit; each second counts as one fault.
     MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
     FALSE_PROMISES = "false_promises"  # The peer announced a message that nobody could deliver.
+    FALSE_HISTORY = "false_history"  # The peer sent history that is forged or breaks our request's bounds.
 
 
-_POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025}
+_POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025, Fault.FALSE_HISTORY: 8.0}
 
 
 class Ban(Struct, frozen=True):

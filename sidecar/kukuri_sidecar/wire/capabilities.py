@@ -25,9 +25,11 @@ class Capability(IntFlag):
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
     CONTROL = 2  # the peer reads control data appended to an empty IHave message
     COPIES = 4  # the peer does not answer a duplicate payload with Prune, and it delays its QUIC ACKs
+    HISTORY = 8  # the peer offers the history of the topic on whose stream this flag is sent
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES
+KNOWN = OURS | Capability.HISTORY
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:
@@ -40,7 +42,7 @@ def decode_capabilities(trailer: bytes) -> Capability | None:
     """Parse a capability trailer; None if it is not one. Unknown flags and newer versions are tolerated."""
     if len(trailer) <= len(_MAGIC) + 1 or len(trailer) > MAX_BYTES or not trailer.startswith(_MAGIC):
         return None
-    return Capability(int.from_bytes(trailer[len(_MAGIC) + 1 :], "little") & int(OURS))
+    return Capability(int.from_bytes(trailer[len(_MAGIC) + 1 :], "little") & int(KNOWN))
 
 
 def control_body(capabilities: Capability) -> bytes:

@@ -56,6 +56,7 @@ _LATE = (
     "topic.leave",
     "topic.publish",
     "topic.list",
+    "topic.history",
     "health.get",
     "metrics.get",
     "diagnostics.run",
@@ -71,6 +72,7 @@ def contract() -> dict[str, Method]:
     from kukuri_sidecar.rpc.methods import (
         configuration,
         discovery,
+        history,
         insight,
         node,
         peers,
@@ -98,6 +100,7 @@ def contract() -> dict[str, Method]:
         topics.topic_leave,
         topics.topic_publish,
         topics.topic_list,
+        history.topic_history,
         insight.health_get,
         insight.metrics_get,
         insight.diagnostics_run,

@@ -228,7 +228,7 @@ class PeerInfo(Result):
         Meta(
             description="How often the peer broke which rule: `flood` (seconds above the permitted message "
             "rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not "
-            "deliver)."
+            "deliver), `false_history` (forged, disordered or excess messages in a topic's history)."
         ),
     ]
     banned_until_ms: Annotated[

@@ -1,0 +1,98 @@
+"""The SQLite file that holds one topic's history between runs. Every method blocks: call it in a thread."""
+
+from __future__ import annotations
+
+import logging
+import sqlite3
+import stat
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.wire.hashes import content_hash
+
+_SETUP = """
+PRAGMA secure_delete = ON;
+CREATE TABLE IF NOT EXISTS messages (position BLOB PRIMARY KEY, envelope BLOB, checksum BLOB);
+"""
+_SELECT = "SELECT position, envelope, checksum FROM messages"
+
+_log = logging.getLogger(__name__)
+
+
+class HistoryDatabase:
+    """Mirrors the rows of an ``Archive``. Failures are logged, not raised: the history lives on in memory."""
+
+    def __init__(self, profile: Profile, name: str) -> None:
+        self._profile = profile
+        self._name = name
+        self._path = profile.path / name
+        # The rows that the file holds; None after a failed write, which makes the next one write all rows.
+        self._saved: dict[bytes, bytes] | None = {}
+
+    def load(self) -> dict[bytes, bytes]:
+        """Return the saved rows. A file that cannot be read is set aside."""
+        try:
+            with self._transaction() as database:
+                rows = dict(_checked(*row) for row in database.execute(_SELECT))
+        except (sqlite3.Error, OSError, StorageError, ValueError) as exc:  # ValueError: a name is not UTF-8
+            self._set_aside(exc)
+            rows = {}
+        self._saved = rows
+        return rows
+
+    def save(self, rows: dict[bytes, bytes]) -> bool:
+        """Write what differs from the last save in one transaction; return whether that succeeded."""
+        if rows == self._saved:
+            return True
+        try:
+            saved = self._saved if self._saved and self._path.exists() else {}
+            with self._transaction() as database:
+                if not saved:
+                    database.execute("DELETE FROM messages")
+                gone = [(position,) for position in saved if position not in rows]
+                changed = [(*row, _checksum(*row)) for row in rows.items() if saved.get(row[0]) != row[1]]
+                database.executemany("DELETE FROM messages WHERE position = ?", gone)
+                database.executemany("REPLACE INTO messages VALUES (?, ?, ?)", changed)
+        except (sqlite3.OperationalError, OSError, StorageError) as exc:
+            if self._saved is not None:
+                _log.warning("a topic's history cannot be saved (%s): check the disk", _cause(exc))
+        except (sqlite3.Error, ValueError) as exc:
+            self._set_aside(exc)
+        else:
+            self._saved = rows
+            return True
+        self._saved = None
+        return False
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        if not self._path.exists():
+            self._profile.write(self._name, b"")  # SQLite would create the file readable by other users.
+        if not stat.S_ISREG(self._path.lstat().st_mode):
+            raise sqlite3.DatabaseError("not a regular file")
+        with closing(sqlite3.connect(self._path, timeout=0.5)) as database, database:
+            database.executescript(_SETUP)
+            yield database
+
+    def _set_aside(self, exc: Exception) -> None:
+        _log.warning("a topic's history file cannot be read (%s) and is set aside", _cause(exc))
+        with suppress(StorageError):
+            self._profile.set_aside(self._name)
+
+
+def _checksum(position: bytes, envelope: bytes) -> bytes:
+    return content_hash(position + envelope)[:8]
+
+
+def _checked(position: object, envelope: object, checksum: object) -> tuple[bytes, bytes]:
+    """Detect a damaged row, which SQLite does not; neighbours would ban us for sending it."""
+    if isinstance(position, bytes) and isinstance(envelope, bytes) and checksum == _checksum(position, envelope):
+        return position, envelope
+    raise sqlite3.DatabaseError("wrong checksum")
+
+
+def _cause(exc: Exception) -> str:
+    """Name the error without its text, which may quote a path or a message."""
+    return getattr(exc, "sqlite_errorname", type(exc).__name__)

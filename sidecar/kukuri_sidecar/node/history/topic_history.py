@@ -1,0 +1,115 @@
+"""Driver of one topic's history: connects its state machine with the links, the timers and the host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import anyio
+
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
+from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.history.archive import Archive
+from kukuri_sidecar.proto.history.exchange import HistoryExchange
+from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+POLL_S = 0.005  # Interval between attempts to send while a transfer is under way.
+STALLED_POLL_S = 0.25  # The interval grows to this while the neighbours accept nothing.
+EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
+
+
+class TopicHistory:
+    """The ``Recorder`` of a topic. It calls ``changed`` whenever the archive has to be saved."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        topics: Topics,
+        topic_id: TopicId,
+        archive: Archive,
+        changed: Callable[[TopicId], None],
+    ) -> None:
+        self.archive = archive
+        self._context = context
+        self._topics = topics
+        self._topic_id = topic_id
+        self._changed = changed
+        self._exchange = HistoryExchange(topic_id, archive, context.rng, MAX_AHEAD_MS)
+        self._sent_at = anyio.current_time()
+        self._wake()
+
+    @property
+    def limits(self) -> HistoryLimits:
+        """The application's limits for this topic."""
+        return self.archive.limits
+
+    def close(self) -> None:
+        """Cancel the timer."""
+        self._context.timer_queue.cancel(self)
+
+    def trim(self) -> None:
+        """Evict the messages that exceed the limits by now."""
+        count = len(self.archive)
+        self.archive.trim(self._context.wall_ms())
+        if len(self.archive) != count:
+            self._changed(self._topic_id)
+
+    def record(self, content: bytes) -> bool:
+        """Keep a verified live message; return False if it was seen before."""
+        envelope = parse_envelope(content)
+        if envelope is None or len(content) > self._largest_bytes:
+            return True
+        self._changed(self._topic_id)
+        return self.archive.add(position_of(envelope), content, self._context.wall_ms())
+
+    def neighbor_up(self, peer: EndpointId) -> None:
+        """Start the exchange with a neighbour, or start it over."""
+        self._exchange.neighbor_up(peer, anyio.current_time())
+        self._wake()
+
+    def neighbor_down(self, peer: EndpointId) -> None:
+        """End the exchange with a neighbour."""
+        self._exchange.neighbor_down(peer)
+        self._wake()
+
+    def receive(self, peer: EndpointId, message: HistoryRequest | HistoryPage | None) -> None:
+        """Handle a request, a page or (None) an offer. Raises DecodeError if the peer lied."""
+        if not self._topics.knows(self._topic_id, peer):
+            return
+        now = anyio.current_time()
+        self._wake()
+        if message is None:
+            self._exchange.on_offer(peer, now)
+        elif isinstance(message, HistoryRequest):
+            self._exchange.on_request(peer, message, now)
+        else:
+            for envelope, content in self._exchange.on_page(peer, message, now, self._context.wall_ms()):
+                self._changed(self._topic_id)
+                if envelope.author != self._context.secret.endpoint_id:
+                    self._topics.deliver_late(self._topic_id, peer, envelope, content)
+
+    @property
+    def _largest_bytes(self) -> int:
+        topic_limit = self._topics.max_message_bytes(self._topic_id) or 0
+        return min(topic_limit, MAX_KEPT_ENVELOPE_BYTES, self.limits.max_bytes)
+
+    def _wake(self) -> None:
+        self._context.timer_queue.set(self, anyio.current_time(), self._poll)
+
+    def _poll(self, now: float) -> None:
+        self.trim()
+        sender, exchange = self._topics.swarm.history, self._exchange
+        exchange.largest_bytes = self._largest_bytes
+        for peer, message in exchange.poll(now, self._context.wall_ms(), sender.take_turn):
+            self._sent_at = now
+            if message is None:
+                sender.offer(peer, self._topic_id)
+            else:
+                sender.send(peer, encode_history(message))
+        pause_s = min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 4))
+        due_at = min(max(exchange.deadline(), now + pause_s), now + EXPIRY_S)
+        self._context.timer_queue.set(self, due_at, self._poll)

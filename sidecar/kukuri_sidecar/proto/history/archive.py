@@ -1,0 +1,106 @@
+"""The verified messages that a member keeps of one topic, sorted by position (see ``position_of``)."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from collections.abc import Iterable, Iterator
+from math import inf
+
+from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, HistoryLimits
+from kukuri_sidecar.wire.history import (
+    MAX_RANGES,
+    HistoryRequest,
+    SeqRange,
+    numbering_of,
+    position_at,
+    time_of,
+)
+
+MS_PER_HOUR = 3_600_000
+TOMBSTONE = b""  # This replaces the envelope of an evicted message.
+
+
+class Archive:
+    """Keeps the newest messages within its limits, and recognises messages that it has seen before.
+
+    An evicted message leaves a tombstone until it is ``live_ms`` old, because gossip may deliver it until
+    then. The newest tombstone stays for good: nothing older is kept or requested again.
+    """
+
+    def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
+        self.limits = limits
+        self._live_ms = live_ms
+        self.rows = dict(rows)  # Maps each position to its envelope or to ``TOMBSTONE``.
+        self._kept = sorted(position for position, content in self.rows.items() if content)
+        self.tombstones = sorted(position for position, content in self.rows.items() if not content)
+        self.size_bytes = sum(map(len, self.rows.values()))
+
+    def __len__(self) -> int:
+        return len(self._kept)
+
+    def add(self, position: bytes, content: bytes, wall_ms: int) -> bool:
+        """Store a verified message, unless it is too old; return False if it was seen before."""
+        if position in self.rows:
+            return False
+        if self.tombstones and position < self.tombstones[-1]:
+            self._bury(position)
+        else:
+            self.rows[position] = content
+            self.size_bytes += len(content)
+            insort(self._kept, position)
+        self.trim(wall_ms)
+        return True
+
+    def trim(self, wall_ms: int) -> None:
+        """Evict the messages and tombstones that exceed the limits."""
+        kept, limits, start = self._kept, self.limits, self._window_start(wall_ms)
+        while kept and (
+            kept[0] < start or len(kept) > limits.max_messages or self.size_bytes > limits.max_bytes
+        ):
+            self.size_bytes -= len(self.rows[kept[0]])
+            self._bury(kept.pop(0))
+        tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
+        while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
+            del self.rows[tombstones.pop(0)]
+
+    def floor(self, wall_ms: int) -> bytes:
+        """Return the position after which a message must lie to be kept."""
+        oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
+        return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
+
+    def newest_first(self, before: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
+        """Yield (position, envelope) of all messages, or of those older than ``before``."""
+        end = len(self._kept) if before is None else bisect_left(self._kept, before)
+        for position in reversed(self._kept[:end]):
+            yield position, self.rows[position]
+
+    def ranges(self) -> tuple[SeqRange, ...]:
+        """Summarise the kept messages. Those beyond ``MAX_RANGES`` are left out, and may be sent again."""
+        ranges: list[SeqRange] = []
+        for session, seq in sorted(map(numbering_of, self._kept)):
+            if ranges and ranges[-1][0] == session and seq <= ranges[-1][2] + 1:
+                ranges[-1] = (session, ranges[-1][1], seq)
+            else:
+                ranges.append((session, seq, seq))
+        return tuple(ranges[:MAX_RANGES])
+
+    def missing(self, request: HistoryRequest) -> Iterator[bytes]:
+        """Yield the positions of the messages that the requester lacks and has room for, newest first."""
+        held, count, size = sorted(request.held), 0, 0
+        for position, content in self.newest_first():
+            if time_of(position) > request.until_ms or len(content) > request.max_envelope_bytes:
+                continue
+            count, size = count + 1, size + len(content)
+            if position <= request.after or count > request.max_messages or size > request.max_bytes:
+                return
+            session, seq = numbering_of(position)
+            index = bisect_right(held, (session, seq, inf)) - 1
+            if index < 0 or held[index][0] != session or held[index][2] < seq:
+                yield position
+
+    def _bury(self, position: bytes) -> None:
+        self.rows[position] = TOMBSTONE
+        insort(self.tombstones, position)
+
+    def _window_start(self, wall_ms: int) -> bytes:
+        return position_at(wall_ms - self.limits.hours * MS_PER_HOUR)

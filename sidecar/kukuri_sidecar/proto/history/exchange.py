@@ -1,0 +1,152 @@
+"""Decides when to offer, request and send the history of one topic.
+
+A member offers its history to each new neighbour, and again when it has fetched messages from another one.
+Offers are answered with requests, one neighbour at a time, so that each message is transferred once.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.history.archive import Archive
+from kukuri_sidecar.proto.history.fetch import Fetch
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
+
+PAGE_BYTES = 3_500  # Pages are small, so that a live message never waits behind more than three packets.
+REPEAT_S = 1.0  # Minimum interval between two offers, two requests or two answers to the same neighbour.
+REFRESH_S = 300.0  # Each neighbour is asked again at this interval, which repairs what gossip has lost.
+SILENCE_S = 5.0  # A request may be replaced by a new one when no page has arrived for this long.
+
+
+@dataclass(slots=True)
+class _Partner:
+    """The exchange with one neighbour. The times say when each step is due; ``inf`` means never."""
+
+    offer_at: float
+    request_at: float = inf
+    requested_at: float = -inf
+    fetch: Fetch | None = None
+    # The neighbour's open request, and the positions still to send; None until the answer has begun.
+    request: HistoryRequest | None = None
+    unsent: deque[bytes] | None = None
+    answered_at: float = -inf
+
+    @property
+    def answer_at(self) -> float:
+        if self.request is None:
+            return inf
+        return self.answered_at + (REPEAT_S if self.unsent is None else 0.0)
+
+
+@dataclass(slots=True)
+class HistoryExchange:
+    """The state machine of one topic. Whatever comes from a peer that is not a neighbour is ignored."""
+
+    topic_id: TopicId
+    archive: Archive
+    rng: Rng
+    ahead_ms: int  # An author's time may be this far in the future.
+    largest_bytes: int = 0  # The size of the largest envelope that we accept.
+    partners: dict[EndpointId, _Partner] = field(default_factory=dict)
+
+    def neighbor_up(self, peer: EndpointId, now: float) -> None:
+        """Start the exchange with a neighbour, or start it over."""
+        self.partners[peer] = _Partner(offer_at=now)
+
+    def neighbor_down(self, peer: EndpointId) -> None:
+        """End the exchange with a neighbour."""
+        self.partners.pop(peer, None)
+
+    def on_offer(self, peer: EndpointId, now: float) -> None:
+        """Schedule a request to a neighbour that may have messages for us."""
+        if partner := self.partners.get(peer):
+            partner.request_at = min(partner.request_at, max(now, partner.requested_at + REPEAT_S))
+
+    def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
+        """Schedule an answer, which replaces an unfinished one. A first request also counts as an offer."""
+        if partner := self.partners.get(peer):
+            partner.request, partner.unsent = request, None
+            if partner.request_at == inf:
+                partner.request_at = now
+
+    def on_page(
+        self, peer: EndpointId, page: HistoryPage, now: float, wall_ms: int
+    ) -> list[tuple[Envelope, bytes]]:
+        """Store the page's messages and return the new ones. Raises DecodeError if the neighbour lied."""
+        partner = self.partners.get(peer)
+        if partner is None or partner.fetch is None or partner.fetch.request.number != page.number:
+            return []
+        # The fetch is detached first, so that a lie ends it.
+        fetch, partner.fetch = partner.fetch, None
+        fresh = []
+        for envelope, content in fetch.check(page, now):
+            position = position_of(envelope)
+            if position > self.archive.floor(wall_ms) and self.archive.add(position, content, wall_ms):
+                fresh.append((envelope, content))
+        if not page.is_last:
+            partner.fetch = fetch
+        for other in self.partners.values():
+            if fresh and other is not partner and other.request_at < inf:
+                other.offer_at = min(other.offer_at, now + REPEAT_S)
+        return fresh
+
+    def deadline(self) -> float:
+        """Return when ``poll`` has something to send; this is in the past while a neighbour is congested."""
+        times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
+        return min(times, default=inf)
+
+    def poll(
+        self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
+    ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
+        """Yield (neighbour, message) for what is due and ``may_send`` allows; None stands for an offer."""
+        # The neighbour that has waited longest is asked first, so that none can keep the turn.
+        for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
+            if now >= partner.offer_at and may_send(peer):
+                partner.offer_at = inf
+                yield peer, None
+            if now >= self._request_at(partner) and may_send(peer):
+                partner.requested_at, partner.request_at = now, now + REFRESH_S
+                partner.fetch = Fetch(self._request(wall_ms), now)
+                yield peer, partner.fetch.request
+            if partner.request and now >= partner.answer_at and may_send(peer):
+                yield peer, self._next_page(partner, partner.request, now)
+
+    def _request_at(self, partner: _Partner) -> float:
+        overdue = (one.fetch.overdue_at for one in self.partners.values() if one.fetch)
+        silent_at = partner.fetch.heard_at + SILENCE_S if partner.fetch else -inf
+        return max(partner.request_at, silent_at, *overdue)
+
+    def _request(self, wall_ms: int) -> HistoryRequest:
+        return HistoryRequest(
+            topic_id=self.topic_id,
+            number=self.rng.getrandbits(32),
+            after=self.archive.floor(wall_ms),
+            until_ms=wall_ms + self.ahead_ms,
+            max_messages=self.archive.limits.max_messages,
+            max_bytes=self.archive.limits.max_bytes,
+            max_envelope_bytes=self.largest_bytes,
+            held=self.archive.ranges(),
+        )
+
+    def _next_page(self, partner: _Partner, request: HistoryRequest, now: float) -> HistoryPage:
+        if partner.unsent is None:
+            partner.unsent, partner.answered_at = deque(self.archive.missing(request)), now
+        unsent, size = partner.unsent, 0
+        contents: list[bytes] = []
+        while unsent and len(contents) < MAX_PAGE_MESSAGES:
+            # The message may have been evicted since the answer began.
+            if content := self.archive.rows.get(unsent[0]):
+                size += len(content)
+                if contents and size > PAGE_BYTES:
+                    break
+                contents.append(content)
+            unsent.popleft()
+        if not unsent:
+            partner.request = None
+        return HistoryPage(self.topic_id, request.number, not unsent, tuple(contents))

@@ -1,0 +1,47 @@
+"""Checks a neighbour's answer against our request for history."""
+
+from __future__ import annotations
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelope
+from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
+
+PATIENCE_S = 1.5  # If an answer takes longer than this, the next neighbour is asked as well.
+SLOW_BYTES_PER_S = 32_768  # Every this many bytes of an answer extend ``PATIENCE_S`` by a second.
+
+
+class Fetch:
+    """One open request. It states all its bounds, so a wrong clock never makes a neighbour break them."""
+
+    def __init__(self, request: HistoryRequest, now: float) -> None:
+        self.request = request
+        self.heard_at = now
+        self.overdue_at = now + PATIENCE_S
+        self._before = position_at(request.until_ms + 1)
+        self._count = 0
+        self._size_bytes = 0
+
+    def check(self, page: HistoryPage, now: float) -> list[tuple[Envelope, bytes]]:
+        """Return each envelope of the page with its bytes. Raises DecodeError if the neighbour lied."""
+        checked = [(self._check(content), content) for content in page.contents]
+        self.heard_at = now
+        earned_s = sum(map(len, page.contents)) / SLOW_BYTES_PER_S
+        self.overdue_at = min(self.overdue_at + earned_s, now + PATIENCE_S)
+        return checked
+
+    def _check(self, content: bytes) -> Envelope:
+        request = self.request
+        self._count += 1
+        self._size_bytes += len(content)
+        if self._count > request.max_messages or self._size_bytes > request.max_bytes:
+            raise DecodeError("history", 0, "more than was requested")
+        envelope = parse_envelope(content)
+        if envelope is None or envelope.seq == 0 or len(content) > request.max_envelope_bytes:
+            raise DecodeError("history", 0, "not a message of this topic")
+        position = position_of(envelope)
+        if not request.after < position < self._before:
+            raise DecodeError("history", 0, "out of order, or outside the requested time")
+        if not verify_envelope(envelope, request.topic_id):
+            raise DecodeError("history", 0, "bad signature")
+        self._before = position
+        return envelope

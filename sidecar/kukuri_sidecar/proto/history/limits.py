@@ -1,0 +1,20 @@
+"""How much of a topic's history a member keeps."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+LONGEST_HOURS = 8_760
+MAX_MESSAGES = 10_000  # Each request scans all messages of its topic on the event loop.
+MAX_BYTES = 64 << 20  # The messages of a topic are held in memory.
+MAX_TOMBSTONES = 10_000
+
+
+class HistoryLimits(Struct, frozen=True):
+    """The application's limits for one topic; the oldest messages are evicted first."""
+
+    hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]
+    max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES)]
+    max_bytes: Annotated[int, Meta(ge=1, le=MAX_BYTES)]

@@ -1,0 +1,104 @@
+"""The method that reads a topic's history, and the parameter of `topic.join` that turns it on."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from kukuri_sidecar.common_types import EndpointIdHex, MessageIdHex, Params, Result, TopicIdHex
+from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
+from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES, HistoryLimits
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
+from kukuri_sidecar.rpc.registry import rpc
+
+PAGE_MESSAGES = 64
+PAGE_BYTES = 512 * 1024  # In base64, a page of this size still fits into one JSON-RPC frame.
+CURSOR_BYTES = 46
+
+
+class HistoryParams(Params):
+    """How much of a topic's history this node keeps and fetches. The oldest messages are deleted first."""
+
+    hours: Annotated[
+        int, Meta(ge=1, le=LONGEST_HOURS, description="Maximum age of a message, by its author's time.")
+    ] = 24
+    max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES, description="Maximum number of messages.")] = 1000
+    max_bytes: Annotated[
+        int,
+        Meta(ge=1, le=MAX_BYTES, description="Maximum size of all messages: their payloads and 115 bytes each."),
+    ] = 4 << 20
+
+    def limits(self) -> HistoryLimits:
+        """Convert the params to the node's type."""
+        return HistoryLimits(self.hours, self.max_messages, self.max_bytes)
+
+
+class TopicHistoryParams(Params):
+    """Params of `topic.history`."""
+
+    topic_id: TopicIdHex
+    before: Annotated[
+        str | None, Meta(description="`before` of the previous page; null: start with the newest message.")
+    ] = None
+    limit: Annotated[
+        int, Meta(ge=1, le=PAGE_MESSAGES, description="Maximum number of messages in the page.")
+    ] = PAGE_MESSAGES
+
+
+class HistoryMessage(Result):
+    """One kept message. Its signature was verified."""
+
+    message_id: Annotated[MessageIdHex, Meta(description="Id of the message, the same for all members.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    author: Annotated[EndpointIdHex, Meta(description="Endpoint id of the author.")]
+    author_session: Annotated[int, Meta(description="The author's session, see `topic.message`.")]
+    author_seq: Annotated[int, Meta(description="Number of the message in that session, counted from 1.")]
+    author_time_ms: Annotated[
+        int, Meta(description="Unix time in milliseconds at which the author signed it, by the author's clock.")
+    ]
+
+
+class TopicHistoryResult(Result):
+    """One page of messages, newest first."""
+
+    messages: Annotated[list[HistoryMessage], Meta(description="The messages of this page.")]
+    before: Annotated[
+        str | None, Meta(description="Opaque cursor for the next, older page; null: this is the last page.")
+    ]
+
+
+@rpc("topic.history", errors=(UnknownTopic, ModeMismatch))
+def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
+    """Read the messages that this node keeps of a joined or paused topic, its own included.
+
+    The topic must have been joined with `history`; otherwise the error is `mode_mismatch`. The call does not
+    ask other members: what they supply later comes as `topic.message` with `late`. A page of large messages
+    may have fewer than `limit`, so read on until `before` is null.
+    """
+    from kukuri_sidecar.wire.envelope import parse_envelope
+    from kukuri_sidecar.wire.hashes import message_id
+
+    archive = call.server.node.history.archive(read_topic_id(params.topic_id, "topic_id"))
+    messages: list[HistoryMessage] = []
+    size, last = 0, b""
+    for position, content in archive.newest_first(None if params.before is None else _cursor(params.before)):
+        size += len(content)
+        if len(messages) == params.limit or size > PAGE_BYTES:
+            return TopicHistoryResult(messages, last.hex())
+        last = position
+        if one := parse_envelope(content):
+            name = message_id(content).hex()
+            messages.append(HistoryMessage(name, one.payload, one.author.hex(), one.session, one.seq, one.ts_ms))
+    return TopicHistoryResult(messages, None)
+
+
+def _cursor(text: str) -> bytes:
+    try:
+        position = bytes.fromhex(text)
+    except ValueError:
+        position = b""
+    if len(position) != CURSOR_BYTES:
+        raise invalid("before", "not a cursor of ours")
+    return position

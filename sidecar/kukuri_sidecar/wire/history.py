@@ -1,0 +1,110 @@
+"""Requests for a topic's earlier messages, and the pages that answer them. docs/history.md has the format."""
+
+from __future__ import annotations
+
+import struct
+from typing import NamedTuple
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
+
+TIME_BYTES = 6
+MAX_RANGES = 4_096  # A request with this many ranges still fits into one frame.
+MAX_PAGE_MESSAGES = 32  # Verifying this many signatures blocks the event loop for about 2 ms.
+
+_REQUEST_KIND, _PAGE_KIND = b"\x00", b"\x01"
+_REQUEST = struct.Struct(">c32sI46sQIII")
+_RANGE = struct.Struct(">36sII")
+_PAGE = struct.Struct(">c32sI?")
+_SESSION_AND_SEQ = struct.Struct(">II")
+
+SeqRange = tuple[bytes, int, int]
+"""Consecutive messages of one author: (author id followed by session id, first number, last number)."""
+
+
+class HistoryRequest(NamedTuple):
+    """Asks for the messages after the position ``after`` and up to ``until_ms`` that are not in ``held``."""
+
+    topic_id: TopicId
+    number: int
+    after: bytes
+    until_ms: int
+    max_messages: int
+    max_bytes: int
+    max_envelope_bytes: int
+    held: tuple[SeqRange, ...]
+
+
+class HistoryPage(NamedTuple):
+    """A part of the answer to the request ``number``: signed envelopes, newest first."""
+
+    topic_id: TopicId
+    number: int
+    is_last: bool
+    contents: tuple[bytes, ...]
+
+
+def position_of(envelope: Envelope) -> bytes:
+    """Return the key by which every member sorts a message: time, author, session and sequence number."""
+    numbers = _SESSION_AND_SEQ.pack(envelope.session, envelope.seq)
+    return envelope.ts_ms.to_bytes(TIME_BYTES) + envelope.author + numbers
+
+
+def position_at(time_ms: int) -> bytes:
+    """Return the position just before all messages that were written at ``time_ms``."""
+    return max(0, time_ms).to_bytes(TIME_BYTES) + bytes(40)
+
+
+def time_of(position: bytes) -> int:
+    """Return the author's time of the message at ``position``, in Unix milliseconds."""
+    return int.from_bytes(position[:TIME_BYTES])
+
+
+def numbering_of(position: bytes) -> tuple[bytes, int]:
+    """Return (author id followed by session id, sequence number) of the message at ``position``."""
+    return position[TIME_BYTES:-4], int.from_bytes(position[-4:])
+
+
+def encode_history(message: HistoryRequest | HistoryPage) -> bytes:
+    """Return the body of a frame of the history stream."""
+    if isinstance(message, HistoryPage):
+        return _PAGE.pack(_PAGE_KIND, *message[:-1]) + b"".join(map(encode_bytes, message.contents))
+    return _REQUEST.pack(_REQUEST_KIND, *message[:-1]) + b"".join(_RANGE.pack(*one) for one in message.held)
+
+
+def decode_history(body: bytes) -> HistoryRequest | HistoryPage | None:
+    """Parse a frame's body; None for a kind that only newer versions know. Raises DecodeError("history")."""
+    try:
+        if body.startswith(_REQUEST_KIND):
+            return _read_request(body)
+        return _read_page(body) if body.startswith(_PAGE_KIND) else None
+    except struct.error:
+        raise DecodeError("history", len(body), "ends inside a field") from None
+    except DecodeError as error:
+        raise error.named("history") from None
+
+
+def _read_request(body: bytes) -> HistoryRequest:
+    if len(body) > _REQUEST.size + MAX_RANGES * _RANGE.size:
+        raise DecodeError("history", _REQUEST.size, "too many ranges")
+    _, topic_id, number, after, until_ms, count, size, largest = _REQUEST.unpack_from(body)
+    held = tuple(_RANGE.iter_unpack(body[_REQUEST.size :]))
+    return HistoryRequest(TopicId(topic_id), number, after, until_ms, count, size, largest, held)
+
+
+def _read_page(body: bytes) -> HistoryPage:
+    _, topic_id, number, is_last = _PAGE.unpack_from(body)
+    contents: list[bytes] = []
+    offset = _PAGE.size
+    while offset < len(body):
+        if len(contents) == MAX_PAGE_MESSAGES:
+            raise DecodeError("history", offset, "too many messages")
+        content, offset = read_bytes(body, offset)
+        if len(content) < OVERHEAD_BYTES:
+            raise DecodeError("history", offset, "too short for an envelope")
+        contents.append(content)
+    if not contents and not is_last:
+        raise DecodeError("history", offset, "only the last page may be empty")
+    return HistoryPage(TopicId(topic_id), number, is_last, tuple(contents))
