@@ -170,6 +170,9 @@ bench-load: $(BINARY) ## [ARGS="--seconds 10"]: hubs at 10,000 messages a second
 bench-idle: $(BINARY) ## [ARGS="--minutes 2"]: CPU, wake-ups and memory alone and with 50 peers in 10 topics (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/steady.py $(ARGS)
 
+bench-history: $(BINARY) ## [ARGS="--turns 5"]: how soon a late joiner has 1,000 messages, and what that costs live ones (root)
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/late_joiner.py $(ARGS)
+
 bench-many: $(BINARY) ## [ARGS="--count 50 --rate 10"]: delivery times among sidecars that are 15 ms apart (root)
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/many.py $(ARGS)
 

@@ -30,6 +30,8 @@ TYPES: dict[str, tuple[type, ...]] = {
     "<object>": (dict,),
     "<array>": (list,),
 }
+# Members that events have gained since release 0.1.0, whose transcripts must pass unchanged.
+ADDED = {"topic.message": ["late", "author_time_ms"]}
 NAME = re.compile(r"<[A-Z]\w*>")
 STEP = re.compile(r"(\d?)(-->|<--|exit) (.*)")
 
@@ -66,7 +68,7 @@ class Transcript:
             bound = self.names.setdefault(wanted, got)
             return None if bound == got else f"{path}: {wanted} was {bound!r}, is {got!r}"
         if isinstance(wanted, dict) and isinstance(got, dict):
-            if list(wanted) != list(got):
+            if list(got) not in (list(wanted), [*wanted, *ADDED.get(str(wanted.get("type")), [])]):
                 return f"{path}: members {list(got)} instead of {list(wanted)}"
             pairs = ((wanted[key], got[key], f"{path}.{key}") for key in wanted)
         elif isinstance(wanted, list) and isinstance(got, list):

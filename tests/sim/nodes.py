@@ -53,7 +53,7 @@ class Node:
 
     def __post_init__(self) -> None:
         self.id = self.secret.endpoint_id
-        context = NodeContext(self.secret, self.config, self._emit, self.rng, self.wall_ms)
+        self.context = context = NodeContext(self.secret, self.config, self._emit, self.rng, self.wall_ms)
         self.timer_queue = context.timer_queue
         transport = SimTransport(self.net, self.id)
         self.endpoint: SimEndpoint = transport.endpoint

@@ -34,6 +34,8 @@ class HistoryDatabase:
     def load(self) -> dict[bytes, bytes]:
         """Return the saved rows. A file that cannot be read is set aside."""
         try:
+            if not self._path.exists():
+                return {}
             with self._transaction() as database:
                 rows = dict(_checked(*row) for row in database.execute(_SELECT))
         except (sqlite3.Error, OSError, StorageError, ValueError) as exc:  # ValueError: a name is not UTF-8
@@ -88,7 +90,11 @@ def _checksum(position: bytes, envelope: bytes) -> bytes:
 
 def _checked(position: object, envelope: object, checksum: object) -> tuple[bytes, bytes]:
     """Detect a damaged row, which SQLite does not; neighbours would ban us for sending it."""
-    if isinstance(position, bytes) and isinstance(envelope, bytes) and checksum == _checksum(position, envelope):
+    if (
+        isinstance(position, bytes)
+        and isinstance(envelope, bytes)
+        and checksum == _checksum(position, envelope)
+    ):
         return position, envelope
     raise sqlite3.DatabaseError("wrong checksum")
 

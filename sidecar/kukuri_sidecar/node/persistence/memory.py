@@ -129,8 +129,15 @@ def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
 def held_bans(reputation: Reputation, wall_ms: WallMs) -> list[RememberedBan]:
     """Return the peers that are banned for misconduct."""
     now, now_ms = anyio.current_time(), wall_ms()
+    # Release 0.1.0 would drop a ban whose reason it does not know.
+    saved_as = {Fault.FALSE_HISTORY: Fault.MALFORMED}
     return [
-        RememberedBan(peer.hex(), ban.reason, round(now_ms + MS_PER_S * (ban.until - now)), ban.count)
+        RememberedBan(
+            peer.hex(),
+            saved_as.get(ban.reason, ban.reason),
+            round(now_ms + MS_PER_S * (ban.until - now)),
+            ban.count,
+        )
         for peer, ban in reputation.conduct.bans(now).items()
     ]
 

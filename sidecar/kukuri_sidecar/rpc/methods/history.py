@@ -24,10 +24,14 @@ class HistoryParams(Params):
     hours: Annotated[
         int, Meta(ge=1, le=LONGEST_HOURS, description="Maximum age of a message, by its author's time.")
     ] = 24
-    max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES, description="Maximum number of messages.")] = 1000
+    max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES, description="Maximum number of messages.")] = (
+        1000
+    )
     max_bytes: Annotated[
         int,
-        Meta(ge=1, le=MAX_BYTES, description="Maximum size of all messages: their payloads and 115 bytes each."),
+        Meta(
+            ge=1, le=MAX_BYTES, description="Maximum size of all messages: their payloads and 115 bytes each."
+        ),
     ] = 4 << 20
 
     def limits(self) -> HistoryLimits:
@@ -56,7 +60,8 @@ class HistoryMessage(Result):
     author_session: Annotated[int, Meta(description="The author's session, see `topic.message`.")]
     author_seq: Annotated[int, Meta(description="Number of the message in that session, counted from 1.")]
     author_time_ms: Annotated[
-        int, Meta(description="Unix time in milliseconds at which the author signed it, by the author's clock.")
+        int,
+        Meta(description="Unix time in milliseconds at which the author signed it, by the author's clock."),
     ]
 
 
@@ -90,7 +95,9 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
         last = position
         if one := parse_envelope(content):
             name = message_id(content).hex()
-            messages.append(HistoryMessage(name, one.payload, one.author.hex(), one.session, one.seq, one.ts_ms))
+            messages.append(
+                HistoryMessage(name, one.payload, one.author.hex(), one.session, one.seq, one.ts_ms)
+            )
     return TopicHistoryResult(messages, None)
 
 

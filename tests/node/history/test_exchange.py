@@ -1,0 +1,131 @@
+"""Honest members exchange history on the virtual clock."""
+
+from pathlib import Path
+
+import anyio
+import pytest
+from msgspec.structs import replace
+
+from kukuri_sidecar.node.config.layers import resolve
+from kukuri_sidecar.proto.history.exchange import REFRESH_S
+from kukuri_sidecar.wire.envelope import seal
+from kukuri_sidecar.wire.gossip_messages import Gossip
+from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.history import HistoryPage, decode_history
+from sim.keepers import DAY, Village
+from sim.nodes import TOPIC
+
+pytestmark = pytest.mark.anyio
+
+
+async def test_each_message_is_sent_once_and_newest_first_though_many_offer_it(village: Village) -> None:
+    a, _, said = await village.talkers(60)
+    village.skip(hours=23)
+    for _ in range(9):
+        others, late = list(village.started), await village.member()
+        await late.enter(*others)
+        await anyio.sleep(10)
+        assert late.received == said[::-1]
+        assert {(one.late, one.verified, one.author) for one in late.messages} == {(True, True, a.id.hex())}
+    frames = [decode_history(body) for member in village.started for body in member.sent]
+    # A transfer that ends because the neighbours change may have had a few pages in flight.
+    assert sum(len(one.contents) for one in frames if isinstance(one, HistoryPage)) < 2 * 9 * len(said)
+
+
+@pytest.mark.parametrize(
+    ("limit", "count"),
+    [
+        *(({"max_messages": most}, min(most, 10)) for most in (9, 10, 11)),
+        *(({"max_bytes": most}, most // 315) for most in (3149, 3150, 3151)),
+        ({"hours": 2}, 0),
+        ({"hours": 3}, 10),
+    ],
+)
+async def test_a_member_fetches_within_its_own_limits(village: Village, limit: dict, count: int) -> None:
+    a, _, said = await village.talkers(10)
+    village.skip(hours=2)
+    late = await village.member()
+    await late.enter(a, limits=replace(DAY, **limit))
+    await anyio.sleep(10)
+    assert late.received == late.kept[::-1] == said[::-1][:count]
+    assert late.peers.reputation.of(a.id).faults == {}
+
+
+async def test_history_travels_on_to_members_that_asked_too_early(village: Village) -> None:
+    a, b, said = await village.talkers(5)
+    c, d = await village.member(), await village.member()
+    village.net.apart |= {frozenset((d.id, one.id)) for one in (a, b)}
+    await c.enter()
+    await d.enter(c)
+    await anyio.sleep(10)
+    await c.enter(a)
+    await anyio.sleep(10)
+    assert d.kept == said
+
+
+async def test_what_gossip_lost_is_fetched_in_the_end(village: Village) -> None:
+    a, b, _ = await village.talkers(0)
+    a.history._open[TOPIC].record(seal(a.secret, TOPIC, b"lost", ts_ms=a.wall_ms(), session=1, seq=1))
+    await anyio.sleep(REFRESH_S)
+    assert b.received == [b"lost"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_live_copy_of_a_late_message_is_not_delivered(
+    village: Village, tmp_path: Path, restarts: bool
+) -> None:
+    a, _, said = await village.talkers(2)
+    limits = replace(DAY, max_messages=2)
+    first = last = await village.member(9, tmp_path)
+    await first.enter(a, limits=limits)
+    await anyio.sleep(5)
+    a.publish(b"this evicts the oldest")
+    await anyio.sleep(5)
+    if restarts:
+        await first.kill()
+        last = await village.member(9, tmp_path)
+        await last.enter(a, limits=limits)
+        await anyio.sleep(30)
+    contents = [content for _, content in a.history.archive(TOPIC).newest_first()]
+    contents.append(seal(a.secret, TOPIC, b"new", ts_ms=a.wall_ms(), session=1, seq=1))
+    a.say(last, *(Gossip(message_id(content), content, 0) for content in contents))
+    await anyio.sleep(5)
+    heard = first.received + (last.received if restarts else [])
+    assert heard == [*said[::-1], b"this evicts the oldest", b"new"]
+
+
+async def test_nothing_is_sent_until_history_is_added_and_then_nothing_comes_twice(village: Village) -> None:
+    a, _, said = await village.talkers(3)
+    await anyio.sleep(100)
+    c, sent = await village.member(), len(a.sent)
+    await c.enter(a, limits=None)
+    await anyio.sleep(5)
+    a.publish(b"live")
+    await anyio.sleep(5)
+    assert (c.received, c.sent, c.offers, len(a.sent)) == ([b"live"], [], [], sent)
+    await c.enter()
+    await anyio.sleep(5)
+    assert (c.received, c.kept) == ([b"live", *said[::-1]], [*said, b"live"])
+
+
+async def test_a_peer_that_is_no_sidecar_is_told_nothing(village: Village) -> None:
+    a, plain = await village.member(), await village.member()
+    plain.topics.configure(resolve({"host": {"gossip": {"announce_capabilities": False}}}).config)
+    await a.enter()
+    await plain.enter(a, limits=None)
+    await anyio.sleep(2 * REFRESH_S)
+    assert (a.neighbors(), a.sent, a.offers) == (1, [], [])
+
+
+async def test_messages_for_neighbours_are_not_kept(village: Village) -> None:
+    a, b, _ = await village.talkers(0)
+    a.publish(b"typing", neighbors_only=True)
+    await anyio.sleep(1)
+    assert (b.received, a.kept, b.kept) == ([b"typing"], [], [])
+
+
+async def test_a_paused_topic_has_no_partners(village: Village) -> None:
+    a, b, said = await village.talkers(1)
+    await a.history.leave(TOPIC, forget=False)
+    await anyio.sleep(1)
+    assert [(one.kept, one.history._open[TOPIC]._exchange.partners) for one in (a, b)] == [(said, {})] * 2

@@ -1,0 +1,96 @@
+"""A simulated member answers requests for history with lies, or asks without being entitled to."""
+
+import anyio
+import pytest
+from msgspec.structs import replace
+
+from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.wire.envelope import seal
+from kukuri_sidecar.wire.history import (
+    HistoryPage,
+    HistoryRequest,
+    decode_history,
+    encode_history,
+    position_at,
+)
+from kukuri_sidecar.wire.ids import TopicId
+from sim.keepers import DAY, Member, Village
+from sim.nodes import TOPIC, until
+
+pytestmark = pytest.mark.anyio
+
+MOST = 20
+OTHER_TOPIC = TopicId(b"o" * 32)
+EVERYTHING = encode_history(HistoryRequest(TOPIC, 1, position_at(0), 1 << 47, 1000, 1 << 20, 4096, ()))
+
+
+def lies(liar: Member, author: Member, request: HistoryRequest) -> dict[str, list[bytes]]:
+    def signed(age_ms: int, topic_id: TopicId = TOPIC, payload: bytes = b"by the liar") -> bytes:
+        return seal(liar.secret, topic_id, payload, ts_ms=liar.wall_ms() - age_ms, session=1, seq=abs(age_ms))
+
+    old_ms = 3_600_000
+    return {
+        "altered": [signed(1).replace(b"by the liar", b"by a friend")],
+        "forged author": [signed(1).replace(liar.id, author.id)],
+        "other topic": [signed(1, OTHER_TOPIC)],
+        "unsigned": [bytes(200)],
+        "oversize": [signed(1, payload=bytes(request.max_envelope_bytes))],
+        "future": [signed(liar.wall_ms() - request.until_ms - 1)],
+        "expired": [signed(25 * old_ms)],
+        "reordered": [signed(old_ms + 1), signed(old_ms)],
+        "repeated": [signed(old_ms)] * 2,
+        "endless": [signed(old_ms + number) for number in range(10 * MOST)],
+        "silent": [],
+    }
+
+
+@pytest.mark.parametrize(
+    ("lie", "valid"),
+    [
+        *((lie, 0) for lie in ("altered", "forged author", "other topic", "unsigned", "oversize")),
+        *(("future", 0), ("expired", 0), ("reordered", 1), ("repeated", 1), ("endless", MOST), ("silent", 0)),
+    ],
+)
+async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int) -> None:
+    honest, other, said = await village.talkers(MOST)
+    liar, victim = await village.member(), await village.member()
+    village.net.apart |= {frozenset((liar.id, one.id)) for one in (honest, other)}
+
+    def answer(peer, body: bytes) -> None:
+        request = decode_history(body)
+        for content in lies(liar, honest, request)[lie]:
+            page = HistoryPage(TOPIC, request.number, False, (content,))
+            liar.topics.swarm.history.send(peer, encode_history(page))
+
+    liar.history.received = lambda peer, body: body[0] or answer(peer, body)
+    await liar.enter()
+    await victim.enter(liar, limits=replace(DAY, max_messages=MOST))
+    await until(lambda: bool(victim.sent))
+    await victim.enter(honest, limits=None)
+    await anyio.sleep(10)
+    assert victim.kept == said
+    assert victim.received == [b"by the liar"] * valid + said[::-1]
+    ban = victim.peers.reputation.of(liar.id).ban
+    assert (ban and ban.reason) == (None if lie == "silent" else Fault.FALSE_HISTORY)
+    assert victim.peers.reputation.of(honest.id).faults == {}
+
+
+async def test_a_neighbour_in_another_topic_gets_no_answer(village: Village) -> None:
+    a, _, _ = await village.talkers(3)
+    outsider = await village.member()
+    await a.join(topic_id=OTHER_TOPIC)
+    await outsider.join(a.hint, topic_id=OTHER_TOPIC)
+    await anyio.sleep(5)
+    a.sent.clear()
+    outsider.topics.swarm.history.send(a.id, EVERYTHING)
+    await anyio.sleep(5)
+    assert (a.topics.topics_of(outsider.id), a.sent) == ((OTHER_TOPIC,), [])
+
+
+async def test_a_flood_of_requests_is_answered_once_a_second(village: Village) -> None:
+    a, b, _ = await village.talkers(3)
+    a.sent.clear()
+    for _ in range(250):
+        b.topics.swarm.history.send(a.id, EVERYTHING)
+        await anyio.sleep(0.01)
+    assert len(a.sent) == 3

@@ -1,0 +1,114 @@
+"""Simulated nodes with the history service, which can be killed and started again on their profile."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from random import Random
+from unittest.mock import patch
+
+import anyio
+
+from kukuri_sidecar.node.history.history import History
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.keys import SecretKey
+from sim.nodes import TOPIC, Node
+from sim.quic_net import SimNet
+
+DAY = HistoryLimits(24, 1000, 4 << 20)
+
+
+class Member(Node):
+    """A node with history. ``sent`` collects the frames of its history streams, ``offers`` its offers."""
+
+    async def run(self, folder: Path | None, *, task_status) -> None:
+        self.profile = Profile.open(folder) if folder else None
+        self.history = History(self.context, self.topics, self.peers.reputation, self.profile, ())
+        self.sent, self.offers = [], []
+        streams = self.topics.swarm.history
+        write = streams._write
+
+        def note(peer, stream, body) -> None:
+            (self.offers if stream == TOPIC else self.sent).append(body)
+            write(peer, stream, body)
+
+        streams._write = note
+        try:
+            async with anyio.create_task_group() as self.tasks:
+                await self.tasks.start(self.history.run)
+                task_status.started()
+        finally:
+            if self.profile:
+                self.profile.close()
+
+    async def enter(self, *others: Node, limits: HistoryLimits | None = DAY) -> None:
+        request = JoinRequest(TOPIC, None, tuple(other.hint for other in others), Mode.SIGNED, None)
+        await self.history.join(request, limits)
+
+    async def kill(self) -> None:
+        """Cut the node off, and stop its history service without a last save."""
+        self.net.kill(self.endpoint)
+        self.tasks.cancel_scope.cancel()
+        await self.topics.leave(TOPIC)
+        await anyio.sleep(0.001)
+
+    @property
+    def kept(self) -> list[bytes]:
+        """The payloads in the history, oldest first."""
+        return [parse_envelope(content).payload for _, content in self.history.archive(TOPIC).newest_first()][
+            ::-1
+        ]
+
+
+class Village:
+    """Starts members; those with the same number have the same key."""
+
+    def __init__(self, net: SimNet, tasks: anyio.abc.TaskGroup, rng: Random) -> None:
+        self.net, self._tasks, self._rng = net, tasks, rng
+        self.started: list[Member] = []
+
+    async def member(self, number: int | None = None, folder: Path | None = None) -> Member:
+        secret = SecretKey((len(self.started) if number is None else number).to_bytes(32))
+        member = Member(self.net, secret, Random(self._rng.random()))
+        member.clock_skew_ms = self.started[0].clock_skew_ms if self.started else 0
+        for service in (member.timer_queue, member.peers, member.topics):
+            await self._tasks.start(service.run)
+        await self._tasks.start(member.run, folder)
+        self.started.append(member)
+        return member
+
+    def skip(self, hours: float) -> None:
+        """Advance all wall clocks, which saves simulating the idle time."""
+        for member in self.started:
+            member.clock_skew_ms += round(hours * 3_600_000)
+
+    async def talkers(self, count: int) -> tuple[Member, Member, list[bytes]]:
+        """Return two neighbours, and the ``count`` payloads that the first has published."""
+        a, b = await self.member(), await self.member()
+        await a.enter()
+        await b.enter(a)
+        await anyio.sleep(2)
+        said = [b"%04d" % number + bytes(196) for number in range(count)]
+        for payload in said:
+            a.publish(payload)
+            await anyio.sleep(0.021)
+        await anyio.sleep(2)
+        return a, b, said
+
+
+@asynccontextmanager
+async def simulated_village(rng: Random) -> AsyncIterator[Village]:
+    """Run a network for members. Their disk work runs inline, as the virtual clock would outrun a thread."""
+
+    async def inline(function, *arguments):
+        return function(*arguments)
+
+    with patch("anyio.to_thread.run_sync", inline):
+        async with SimNet().running() as net, anyio.create_task_group() as tasks:
+            yield Village(net, tasks, rng)
+            tasks.cancel_scope.cancel()
