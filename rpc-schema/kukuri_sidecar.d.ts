@@ -446,6 +446,32 @@ export interface HealthGetResult {
   messages: MessageHealth;
 }
 
+/** One kept message. Its signature was verified. */
+export interface HistoryMessage {
+  /** Id of the message, the same for all members. */
+  message_id: string;
+  /** The message, in standard base64 with padding. */
+  payload_b64: string;
+  /** Endpoint id of the author. */
+  author: string;
+  /** The author's session, see `topic.message`. */
+  author_session: number;
+  /** Number of the message in that session, counted from 1. */
+  author_seq: number;
+  /** Unix time in milliseconds at which the author signed it, by the author's clock. */
+  author_time_ms: number;
+}
+
+/** How much of a topic's history this node keeps and fetches. The oldest messages are deleted first. */
+export interface HistoryParams {
+  /** Maximum age of a message, by its author's time. Default: 24. */
+  hours?: number;
+  /** Maximum number of messages. Default: 1000. */
+  max_messages?: number;
+  /** Maximum size of all messages: their payloads and 115 bytes each. Default: 4194304. */
+  max_bytes?: number;
+}
+
 /** Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes. */
 export interface IdentityDuplicateEvent {
   type: "identity.duplicate";
@@ -873,7 +899,7 @@ export interface PeerInfo {
   is_sidecar: boolean;
   /** How well the peer behaves, plus `weight`. A stranger has 0, long connections and new messages add up to 8, and `faults` subtract; these fade with time. Below -50 the peer is banned. */
   score: number;
-  /** How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver). */
+  /** How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver), `false_history` (forged, disordered or excess messages in a topic's history). */
   faults: Record<string, number>;
   /** Unix time in milliseconds until which the peer is refused because of its faults; null: not banned. */
   banned_until_ms: number | null;
@@ -1221,6 +1247,24 @@ export interface TopicHealth {
   paused: number;
 }
 
+/** Params of `topic.history`. */
+export interface TopicHistoryParams {
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** `before` of the previous page; null: start with the newest message. Default: null. */
+  before?: string | null;
+  /** Maximum number of messages in the page. Default: 64. */
+  limit?: number;
+}
+
+/** One page of messages, newest first. */
+export interface TopicHistoryResult {
+  /** The messages of this page. */
+  messages: Array<HistoryMessage>;
+  /** Opaque cursor for the next, older page; null: this is the last page. */
+  before: string | null;
+}
+
 /** One topic. */
 export interface TopicInfo {
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1296,6 +1340,8 @@ export interface TopicJoinParams {
   remember?: boolean | null;
   /** How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole. Default: null. */
   rendezvous?: RendezvousParams | null;
+  /** Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole. Default: null. */
+  history?: HistoryParams | null;
 }
 
 /** The topic is being joined. `topic.state` events report when the first neighbour is found. */
@@ -1316,7 +1362,7 @@ export interface TopicJoinResult {
 export interface TopicLeaveParams {
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
-  /** true: leave the topic for good. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
+  /** true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
   forget?: boolean;
 }
 
@@ -1344,7 +1390,7 @@ export interface TopicListResult {
   cursor: string | null;
 }
 
-/** A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or late; late ones are still delivered. */
+/** A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come. */
 export interface TopicMessageEvent {
   type: "topic.message";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1357,7 +1403,7 @@ export interface TopicMessageEvent {
   delivered_from: string;
   /** `swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender. */
   scope: "neighbors" | "swarm";
-  /** Number of peers that have passed the message on before it arrived; null for scope `neighbors`. */
+  /** Number of peers that have passed the message on before it arrived; null for scope `neighbors` and if `late` is true. */
   round: number | null;
   /** Endpoint id of the author, proven by a signature; null if the message is not signed. */
   author: string | null;
@@ -1367,6 +1413,10 @@ export interface TopicMessageEvent {
   author_session: number | null;
   /** Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed. */
   author_seq: number | null;
+  /** true: a neighbour has supplied the message from its history, see `history` of `topic.join`. Such messages come newest first. */
+  late: boolean;
+  /** Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed. */
+  author_time_ms: number | null;
 }
 
 /** Params of `topic.publish`. */
@@ -1478,6 +1528,8 @@ export interface Methods {
   "topic.publish": { params: TopicPublishParams; result: TopicPublishResult };
   /** List the joined and paused topics. */
   "topic.list": { params: TopicListParams; result: TopicListResult };
+  /** Read the messages that this node keeps of a joined or paused topic, its own included. */
+  "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
   /** Report whether the node works: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
   /** Return all counters, current values and usage of limits. */

@@ -413,6 +413,30 @@ class HealthGetResult(TypedDict, total=False):
     topics: Required[TopicHealth]
     messages: Required[MessageHealth]
 
+class HistoryMessage(TypedDict, total=False):
+    """One kept message. Its signature was verified."""
+    message_id: Required[str]
+    """Id of the message, the same for all members."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding."""
+    author: Required[str]
+    """Endpoint id of the author."""
+    author_session: Required[int]
+    """The author's session, see `topic.message`."""
+    author_seq: Required[int]
+    """Number of the message in that session, counted from 1."""
+    author_time_ms: Required[int]
+    """Unix time in milliseconds at which the author signed it, by the author's clock."""
+
+class HistoryParams(TypedDict, total=False):
+    """How much of a topic's history this node keeps and fetches. The oldest messages are deleted first."""
+    hours: int
+    """Maximum age of a message, by its author's time."""
+    max_messages: int
+    """Maximum number of messages."""
+    max_bytes: int
+    """Maximum size of all messages: their payloads and 115 bytes each."""
+
 class IdentityDuplicateEvent(EventHeader, total=False):
     """Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes."""
     type: Required[Literal["identity.duplicate"]]
@@ -810,7 +834,7 @@ class PeerInfo(TypedDict, total=False):
     score: Required[float]
     """How well the peer behaves, plus `weight`. A stranger has 0, long connections and new messages add up to 8, and `faults` subtract; these fade with time. Below -50 the peer is banned."""
     faults: Required[dict[str, int]]
-    """How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver)."""
+    """How often the peer broke which rule: `flood` (seconds above the permitted message rate), `malformed` (invalid frames), `false_promises` (messages it announced but did not deliver), `false_history` (forged, disordered or excess messages in a topic's history)."""
     banned_until_ms: Required[int | None]
     """Unix time in milliseconds until which the peer is refused because of its faults; null: not banned."""
     pinned: Required[bool]
@@ -1125,6 +1149,22 @@ class TopicHealth(TypedDict, total=False):
     paused: Required[int]
     """Topics left with `forget: false`."""
 
+class TopicHistoryParams(TypedDict, total=False):
+    """Params of `topic.history`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    before: str | None
+    """`before` of the previous page; null: start with the newest message."""
+    limit: int
+    """Maximum number of messages in the page."""
+
+class TopicHistoryResult(TypedDict, total=False):
+    """One page of messages, newest first."""
+    messages: Required[list[HistoryMessage]]
+    """The messages of this page."""
+    before: Required[str | None]
+    """Opaque cursor for the next, older page; null: this is the last page."""
+
 class TopicInfo(TypedDict, total=False):
     """One topic."""
     topic_id: Required[str]
@@ -1198,6 +1238,8 @@ class TopicJoinParams(TypedDict, total=False):
     """true: join the topic again after a restart, with the same `rendezvous`. null: keep the setting, which is false for a new topic."""
     rendezvous: RendezvousParams | None
     """How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole."""
+    history: HistoryParams | None
+    """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
 
 class TopicJoinResult(TypedDict, total=False):
     """The topic is being joined. `topic.state` events report when the first neighbour is found."""
@@ -1217,7 +1259,7 @@ class TopicLeaveParams(TypedDict, total=False):
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     forget: bool
-    """true: leave the topic for good. false: pause it, so that `topic.join` can resume it with the same settings."""
+    """true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings."""
 
 class TopicLeaveResult(TypedDict, total=False):
     """The topic is no longer joined."""
@@ -1241,7 +1283,7 @@ class TopicListResult(TypedDict, total=False):
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicMessageEvent(EventHeader, total=False):
-    """A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or late; late ones are still delivered."""
+    """A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come."""
     type: Required[Literal["topic.message"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1254,7 +1296,7 @@ class TopicMessageEvent(EventHeader, total=False):
     scope: Required[Literal["neighbors", "swarm"]]
     """`swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender."""
     round: Required[int | None]
-    """Number of peers that have passed the message on before it arrived; null for scope `neighbors`."""
+    """Number of peers that have passed the message on before it arrived; null for scope `neighbors` and if `late` is true."""
     author: Required[str | None]
     """Endpoint id of the author, proven by a signature; null if the message is not signed."""
     verified: Required[bool]
@@ -1263,6 +1305,10 @@ class TopicMessageEvent(EventHeader, total=False):
     """Random number that the author's process has chosen at its start; null if the message is not signed."""
     author_seq: Required[int | None]
     """Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed."""
+    late: Required[bool]
+    """true: a neighbour has supplied the message from its history, see `history` of `topic.join`. Such messages come newest first."""
+    author_time_ms: Required[int | None]
+    """Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed."""
 
 class TopicPublishParams(TypedDict, total=False):
     """Params of `topic.publish`."""
@@ -1442,6 +1488,11 @@ class Call(Protocol):
         self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
     ) -> TopicListResult:
         """List the joined and paused topics."""
+    @overload
+    def __call__(
+        self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
+    ) -> TopicHistoryResult:
+        """Read the messages that this node keeps of a joined or paused topic, its own included."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

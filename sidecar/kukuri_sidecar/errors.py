@@ -285,7 +285,7 @@ class MessageTooLarge(SidecarError):
 
 
 class ModeMismatch(SidecarError):
-    """`mode` and `max_message_bytes` cannot change while the topic is joined. Leave it first."""
+    """Leave a topic to change `mode` or `max_message_bytes`. For history, join it `signed` with `history`."""
 
     kind, code = "mode_mismatch", 1302
 

@@ -344,7 +344,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
 
     Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode
     `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then
-    jumps within one `author_session`, the messages between are lost or late; late ones are still delivered.
+    jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come.
     """
 
     topic_id: TopicIdHex
@@ -365,7 +365,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
         int | None,
         Meta(
             description="Number of peers that have passed the message on before it arrived; null for scope "
-            "`neighbors`."
+            "`neighbors` and if `late` is true."
         ),
     ]
     author: Annotated[
@@ -387,6 +387,20 @@ class TopicMessageEvent(Event, tag="topic.message"):
         Meta(
             description="Number of the message among those of its author in this topic and session, counted "
             "from 1 without gaps; null if the message is not signed."
+        ),
+    ]
+    late: Annotated[
+        bool,
+        Meta(
+            description="true: a neighbour has supplied the message from its history, see `history` of "
+            "`topic.join`. Such messages come newest first."
+        ),
+    ]
+    author_time_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds at which the author signed the message, by the author's "
+            "clock; null if the message is not signed."
         ),
     ]
 

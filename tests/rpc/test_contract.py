@@ -45,6 +45,8 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.join", {"topic_id": TOPIC}),
     ("topic.publish", {"topic_id": TOPIC, "payload_b64": "aGVsbG8=", "if_isolated": "queue"}),
     ("topic.list", {}),
+    ("topic.join", {"topic_id": "68" * 32, "mode": "signed", "history": {}}),
+    ("topic.history", {"topic_id": "68" * 32}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
     ("peer.connect", {"peer": f"{PEER}@127.0.0.1:9"}),

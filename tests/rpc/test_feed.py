@@ -36,6 +36,8 @@ def message(topic: str = TOPICS[0], payload: bytes = b"x") -> events.TopicMessag
         verified=False,
         author_session=None,
         author_seq=None,
+        late=False,
+        author_time_ms=None,
     )
 
 

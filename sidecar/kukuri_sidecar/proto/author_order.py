@@ -72,6 +72,14 @@ class AuthorOrder(Generic[KeyT, ItemT]):
             ready += self._give_up(self._line.popleft())
         return ready
 
+    def skip(self, key: KeyT, number: int) -> list[ItemT]:
+        """Stop waiting for the numbers up to ``number``; return the items that this releases, in order."""
+        if number < self._next.get(key, 1):
+            return []
+        waiting = self._held.get(key, {})
+        ready = [self._release(waiting[held]) for held in sorted(waiting) if held <= number]
+        return ready + self._move_on(key, number + 1)
+
     def deadline(self) -> float:
         """Return when ``on_deadline`` must run. May be too early, never too late."""
         return self._line[0].deadline if self._line else inf
@@ -88,8 +96,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         waiting = self._held.get(held.key, {})
         if waiting.get(held.number) is not held:
             return []  # The item was already delivered.
-        ready = [self._release(waiting[number]) for number in sorted(waiting) if number <= held.number]
-        return ready + self._move_on(held.key, held.number + 1)
+        return self.skip(held.key, held.number)
 
     def _move_on(self, key: KeyT, number: int) -> list[ItemT]:
         """Expect ``number`` next; return the held items that follow without a gap."""

@@ -244,6 +244,11 @@ class PeerPool(Service):
         if peer:  # unknown peers get no record
             peer.capabilities = capabilities
 
+    def is_sidecar(self, endpoint_id: EndpointId) -> bool:
+        """Return whether the peer is known to have announced a sidecar's capabilities."""
+        peer = self._peers.get(endpoint_id)
+        return peer is not None and peer.capabilities is not None
+
     def knows(self, endpoint_id: EndpointId) -> bool:
         """Return whether we ever dealt with the peer, have an address of it, or a setting for it."""
         return endpoint_id in self._peers or endpoint_id in self.book or endpoint_id in self.opinions

@@ -13,7 +13,8 @@ from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.author_order import AuthorOrder
 from kukuri_sidecar.proto.gossip.events import Delivered
-from kukuri_sidecar.wire.hashes import tracker_message_hash
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # (Topic, author, session): each such triple has its own sequence numbers.
@@ -84,6 +85,12 @@ class Deliveries:
         if topic is None:
             return
         opened, self._opened = self._opened or OpenedEnvelope(message.content), None
+        if (time_ms := opened.author_time_ms) is not None and message.round is not None:
+            if topic.recorder is None:
+                first_ms, last_ms = topic.unrecorded_ms or (time_ms, time_ms)
+                topic.unrecorded_ms = (min(first_ms, time_ms), max(last_ms, time_ms))
+            elif not topic.recorder.record(message.content):
+                return  # The message has already come as history, or before a restart.
         topic.messages_in += 1
         if topic.latest is not None:
             topic.latest.append(tracker_message_hash(message.content))
@@ -99,12 +106,40 @@ class Deliveries:
             verified=opened.author is not None,
             author_session=opened.author_session,
             author_seq=opened.author_seq,
+            late=False,
+            author_time_ms=time_ms,
         )
         # Neighbours-only messages (``round`` is None) travel over one stream, so they need no reordering.
         if topic.mode is Mode.SIGNED and message.round is not None:
             self._emit_in_order(event, anyio.current_time())
         else:
             self._tell(event)
+
+    def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
+        """Report a verified message from a neighbour's history, unless it came before history was turned on."""
+        topic = self._topics[topic_id]
+        first_ms, last_ms = topic.unrecorded_ms or (0, -1)
+        if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):
+            return
+        topic.messages_in += 1
+        self._counters.last_received_ms = topic.last_received_ms = self._wall_ms()
+        event = TopicMessageEvent(
+            topic_id=topic_id.hex(),
+            message_id=message_id(content).hex(),
+            payload_b64=envelope.payload,
+            delivered_from=sender.hex(),
+            scope="swarm",
+            round=None,
+            author=envelope.author.hex(),
+            verified=True,
+            author_session=envelope.session,
+            author_seq=envelope.seq,
+            late=True,
+            author_time_ms=envelope.ts_ms,
+        )
+        self._tell(event)
+        # The author's live messages need not wait for this message or for earlier ones.
+        self._emit_joined(self._order.skip((event.topic_id, event.author, envelope.session), envelope.seq))
 
     def _tell(self, message: TopicMessageEvent) -> None:
         self._counters.delivered += 1

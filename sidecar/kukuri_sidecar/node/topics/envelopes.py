@@ -54,6 +54,7 @@ class OpenedEnvelope(Struct, frozen=True):
     author: EndpointId | None = None
     author_session: int | None = None
     author_seq: int | None = None
+    author_time_ms: int | None = None
 
     @property
     def is_verified(self) -> bool:
@@ -108,7 +109,13 @@ class Envelopes:
         if flaw:
             return flaw
         self._windows.record(key, envelope.seq)
-        return OpenedEnvelope(envelope.payload, envelope.author, envelope.session, envelope.seq)
+        return OpenedEnvelope(
+            envelope.payload, envelope.author, envelope.session, envelope.seq, envelope.ts_ms
+        )
+
+    def may_have_opened(self, topic_id: TopicId, envelope: Envelope) -> bool:
+        """Return whether ``open`` has accepted this message, or it is too far behind its author's newest to tell."""
+        return not self._windows.is_fresh((topic_id, envelope.author, envelope.session), envelope.seq)
 
     def _flaw(
         self, envelope: Envelope, topic_id: TopicId, key: tuple[TopicId, EndpointId, int], now: float

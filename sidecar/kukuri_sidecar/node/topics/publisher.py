@@ -166,6 +166,8 @@ class Publisher:
         self, topic: JoinedTopic, name: MessageId, content: bytes, *, neighbors_only: bool
     ) -> None:
         topic.messages_out += 1
+        if topic.recorder and not neighbors_only:
+            topic.recorder.record(content)
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
 
 

@@ -12,6 +12,7 @@ from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import HexId
 from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MAX_MEMBERS_PER_TOPIC = 64
@@ -52,6 +53,7 @@ class RememberedTopic(Entry, frozen=True):
     # How to find the topic's members; None means that the node's configuration decides.
     rendezvous: RememberedPlan | None = None
     is_paused: bool = False  # A paused topic is not rejoined until the application asks for it.
+    history: HistoryLimits | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def id(self) -> TopicId:

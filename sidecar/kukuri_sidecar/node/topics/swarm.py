@@ -32,6 +32,7 @@ from kukuri_sidecar.node.topics.gossip_link import (
     Traffic,
 )
 from kukuri_sidecar.node.topics.held_payloads import HeldCounters, HeldPayload
+from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistoryStreams
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.node.topics.publish_queue import Receipt
@@ -108,6 +109,9 @@ class SwarmOwner(Protocol):
     def linked(self, peer: EndpointId) -> None:
         """Handle a new connection to the peer."""
 
+    def restart_history(self, peer: EndpointId) -> None:
+        """Handle a peer that has a new connection, or has turned out to be a sidecar."""
+
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Handle a failed dial."""
 
@@ -155,6 +159,9 @@ class Swarm:
         self._bandwidth = bandwidth
         self._turns = SendTurns(bandwidth, timer_queue)
         self._links = Links(peers.own_id)
+        self.history = HistoryStreams(
+            self._links, bandwidth, lambda peer: self._announces and peers.is_sidecar(peer)
+        )
         self._watch = LinkWatch(self._links, timer_queue, self)
         self._dirty: dict[GossipLink, None] = {}
         self._waiting = WaitingFrames()
@@ -278,6 +285,7 @@ class Swarm:
         self._flush(now)
         self._watch.probe_when_silent(link.peer, now)
         self._owner.linked(connection.peer)
+        self._owner.restart_history(connection.peer)
         return link
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
@@ -292,8 +300,11 @@ class Swarm:
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
         """Decode the frames that a link received and feed them to the core."""
         if self._owner.max_message_bytes(topic_id) is None:
+            if topic_id == HISTORY_STREAM:
+                self.history.receive(link.peer, bodies)
             return  # not joined: ignored as by iroh-gossip; the stream stays usable for a later join
         self.counters.frames_in += len(bodies)
+        offers_history = False
         for body in bodies:
             try:
                 message = self._without_invalid_ids(decode(body))
@@ -307,17 +318,15 @@ class Swarm:
             if isinstance(message, Disconnect):
                 link.note_goodbye()
             elif isinstance(message, IHave) and not message.items:
-                capabilities = self._recognise(link.peer, decode_with_trailer(body)[1])
-                if capabilities is not None:
-                    link.has_heard_hello = True
-                    link.takes_copies = Capability.COPIES in capabilities
-                    if link.takes_copies:
-                        link.connection.acknowledge_late()
+                offers_history |= Capability.HISTORY in self._hear_hello(link, body)
                 continue
             self._inbox.append(Received(link.peer, topic_id, message))
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
+        # The offer is handled last, because the frames before it may make the peer a neighbour.
+        if offers_history and self.history.listener and self._announces:
+            self.history.listener.offered(link.peer, topic_id)
 
     def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
         """Report oversize frames. The peer is not penalized, as it may have joined with a higher limit."""
@@ -551,9 +560,22 @@ class Swarm:
             hello = frame(control_body(OURS), self._max_message_bytes(topic_id))
             self._queue(link, Frame(topic_id, hello, is_payload=False, is_last=False))
 
+    def _hear_hello(self, link: GossipLink, body: bytes) -> Capability:
+        """Apply and return the capabilities that follow an empty IHave."""
+        capabilities = self._recognise(link.peer, decode_with_trailer(body)[1])
+        if capabilities is None:
+            return Capability(0)
+        link.has_heard_hello = True
+        link.takes_copies = Capability.COPIES in capabilities
+        if link.takes_copies:
+            link.connection.acknowledge_late()
+        return capabilities
+
     def _recognise(self, peer: EndpointId, trailer: bytes) -> Capability | None:
         capabilities = decode_capabilities(trailer)
         if capabilities is not None:
+            if self.history.listener and not self._peers.is_sidecar(peer):
+                self._owner.restart_history(peer)
             self._peers.recognise(peer, capabilities)
         return capabilities
 
@@ -579,4 +601,6 @@ class Swarm:
         return valid
 
     def _max_message_bytes(self, topic_id: TopicId) -> int:
+        if self.history.listener and topic_id == HISTORY_STREAM:
+            return HISTORY_FRAME_BYTES
         return self._owner.max_message_bytes(topic_id) or self._default_max_bytes

@@ -11,6 +11,7 @@ from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import Queue, Receipt
+from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
@@ -56,6 +57,9 @@ class JoinedTopic:
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
     latest: deque[bytes] | None = None
+    recorder: Recorder | None = None  # None if the topic keeps no history.
+    # Earliest and latest author's time of the signed messages that were delivered without a recorder.
+    unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property
     def max_payload_bytes(self) -> int:

@@ -10,6 +10,7 @@ from functools import partial
 
 import anyio
 from anyio.abc import TaskStatus
+from msgspec import UNSET
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import LimitReached, ModeMismatch, SidecarError, UnknownTopic
@@ -30,6 +31,7 @@ from kukuri_sidecar.node.topics.info import TopicStatus, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, Receipt, Receipts
 from kukuri_sidecar.node.topics.publisher import Published, Publisher
+from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.remembered import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
@@ -109,8 +111,10 @@ class Topics(Service):
         self._topics: dict[TopicId, JoinedTopic] = {}
         # Topics that were left with ``forget=False``; a later join resumes them with their settings.
         self._paused: dict[TopicId, JoinedTopic] = {}
+        self._recorders: dict[TopicId, Recorder] = {}
         self.counters = TopicTotals()
         self._deliveries = Deliveries(self._topics, self.counters, envelopes, timer_queue, emit, wall_ms)
+        self.deliver_late = self._deliveries.deliver_late
         core = GossipCore(
             own_id, rng, content_hash, gossip_config(config), self._deliveries.accept, self._takes_copies
         )
@@ -203,6 +207,7 @@ class Topics(Service):
             self._emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
         if forget:
             self._paused.pop(topic_id, None)
+            self._recorders.pop(topic_id, None)
         else:
             self._paused[topic_id] = topic
         return state
@@ -241,6 +246,19 @@ class Topics(Service):
             for topic_id in (known if topic_ids is None else topic_ids)
             if topic_id in known
         ]
+
+    def mode_of(self, topic_id: TopicId) -> Mode | None:
+        """Return the mode of a joined or paused topic, None for any other topic."""
+        topic = self._topics.get(topic_id) or self._paused.get(topic_id)
+        return topic.mode if topic else None
+
+    def record_with(self, topic_id: TopicId, recorder: Recorder) -> None:
+        """Give ``recorder`` the messages and neighbours of a topic that is joined now or will be restored."""
+        self._recorders[topic_id] = recorder
+        if topic := self._topics.get(topic_id):
+            topic.recorder = recorder
+            for peer in topic.join.neighbors:
+                recorder.neighbor_up(peer)
 
     def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
         """Return the topics in which the peer is our neighbour."""
@@ -292,6 +310,7 @@ class Topics(Service):
                 members=[member.hex() for member in topic.join.candidates[-MAX_MEMBERS_PER_TOPIC:]],
                 rendezvous=None if topic.plan is None else RememberedPlan.of(topic.plan),
                 is_paused=topic.topic_id in self._paused,
+                history=topic.recorder.limits if topic.recorder else UNSET,
             )
             for topic in (self._topics | self._paused).values()
             if topic.remember or all_of_them
@@ -337,6 +356,8 @@ class Topics(Service):
             return
         now = anyio.current_time()
         topic.join.neighbor_up(peer)
+        if topic.recorder:
+            topic.recorder.neighbor_up(peer)
         topic.last_error = None
         self._emit(NeighborUpEvent(topic_id.hex(), peer.hex()))
         self._show(topic, now, None)
@@ -348,6 +369,8 @@ class Topics(Service):
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Report a lost neighbour; if the topic has none left, start rejoining at once."""
         self._emit(NeighborDownEvent(topic_id.hex(), peer.hex(), reason))
+        if recorder := self._recorders.get(topic_id):
+            recorder.neighbor_down(peer)
         topic = self._topics.get(topic_id)
         if topic is None:
             return
@@ -372,6 +395,12 @@ class Topics(Service):
         for topic in self._topics.values():
             if not topic.join.neighbors and topic.join.add([peer], now):
                 self._book_attempt(topic)
+
+    def restart_history(self, peer: EndpointId) -> None:
+        """Start the exchange of history over in every topic in which the peer is our neighbour."""
+        for topic_id, recorder in self._recorders.items():
+            if self.knows(topic_id, peer):
+                recorder.neighbor_up(peer)
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record why a candidate could not be dialled."""
@@ -420,6 +449,7 @@ class Topics(Service):
             max_message_bytes=request.max_message_bytes or self._config.gossip.max_message_bytes,
             join=JoinSupervisor(self._own_id, self._rng),
             queue=Queue(request.topic_id, self._timer_queue, self._emit),
+            recorder=self._recorders.get(request.topic_id),
         )
         self._topics[request.topic_id] = topic
         return topic
@@ -451,6 +481,7 @@ class Topics(Service):
         topic, now = self._topics[request.topic_id], anyio.current_time()
         topic.messages_in, topic.messages_out = paused.messages_in, paused.messages_out
         topic.invalid, topic.last_received_ms = paused.invalid, paused.last_received_ms
+        topic.unrecorded_ms = paused.unrecorded_ms
         topic.bootstrap = paused.bootstrap | topic.bootstrap
         topic.join.add(paused.join.candidates, now)
         self._supervise(topic, now)

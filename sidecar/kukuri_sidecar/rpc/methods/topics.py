@@ -31,9 +31,11 @@ from kukuri_sidecar.errors import (
     ModeMismatch,
     NoNeighbors,
     RateLimited,
+    StorageError,
     UnknownTopic,
 )
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.history import HistoryParams
 from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, literal, page_of, read_peer, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
@@ -122,6 +124,14 @@ class TopicJoinParams(Params):
             "configured one. A new value replaces the old one as a whole."
         ),
     ] = None
+    history: Annotated[
+        HistoryParams | None,
+        Meta(
+            description="Keep the topic's messages, fetch missed ones from neighbours, and give them to "
+            "neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep "
+            "the setting, which is off for a new topic. A new value replaces the old one as a whole."
+        ),
+    ] = None
 
 
 class TopicJoinResult(Result):
@@ -145,8 +155,8 @@ class TopicLeaveParams(Params):
     forget: Annotated[
         bool,
         Meta(
-            description="true: leave the topic for good. false: pause it, so that `topic.join` can resume it "
-            "with the same settings."
+            description="true: leave the topic for good, and delete its history. false: pause it, so that "
+            "`topic.join` can resume it with the same settings."
         ),
     ] = True
 
@@ -318,7 +328,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     else:
         topic_id = read_topic_id(params.topic_id or "", "topic_id")
     node = call.server.node
-    joined = await node.topics.join(
+    joined = await node.history.join(
         JoinRequest(
             topic_id=topic_id,
             name=params.topic,
@@ -327,7 +337,8 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
             max_message_bytes=params.max_message_bytes,
             remember=params.remember,
             rendezvous=None if params.rendezvous is None else _plan(params.rendezvous, node.context.config),
-        )
+        ),
+        None if params.history is None else params.history.limits(),
     )
     return TopicJoinResult(
         topic_id=joined.topic_id.hex(),
@@ -338,7 +349,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     )
 
 
-@rpc("topic.leave", errors=(UnknownTopic,))
+@rpc("topic.leave", errors=(UnknownTopic, StorageError))
 async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     """Leave a topic, or pause it with `forget: false`.
 
@@ -346,7 +357,7 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     counts towards `limits.topics`. If it was joined with `remember`, it is still paused after a restart.
     """
     topic_id = read_topic_id(params.topic_id, "topic_id")
-    state = await call.server.node.topics.leave(topic_id, forget=params.forget)
+    state = await call.server.node.history.leave(topic_id, forget=params.forget)
     return TopicLeaveResult(state=literal(state))
 
 
