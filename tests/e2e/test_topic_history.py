@@ -26,6 +26,12 @@ async def kept(host: Sidecar, topic: str) -> list[bytes]:
             return payloads[::-1]
 
 
+async def rejoin(host: Sidecar, topic: str) -> None:
+    """Empty the host's gossip cache, from which a new neighbour could otherwise get recent messages."""
+    await host.call("topic.leave", topic_id=topic, forget=False)
+    await host.join(topic)
+
+
 def files(folder: Path) -> list[Path]:
     return sorted(folder.glob("history-*"))
 
@@ -39,6 +45,7 @@ async def test_a_late_joiner_reads_what_an_absent_author_said() -> None:
         await keeper.wait_messages(topic, len(said))
         assert await kept(author, topic) == said
         await close_stdin(author)
+        await rejoin(keeper, topic)
         await late.join(topic, keeper.address, **KEEP)
         assert await late.wait_messages(topic, len(said)) == said[::-1]
         event = await late.wait("topic.message", late=True, author=author.endpoint_id)
@@ -60,6 +67,8 @@ async def test_the_largest_messages_that_are_kept() -> None:
             await a.publish(topic, payload, confirm=True)
             await b.wait_messages(topic, count)
             await a.wait("topic.published")
+        await close_stdin(a)
+        await rejoin(b, topic)
         await late.join(topic, b.address, **options)
         await late.wait_messages(topic, 3)
         assert await kept(late, topic) == await kept(b, topic) == said[:3]

@@ -131,3 +131,10 @@ def test_everything_comes_once_in_order_and_never_later_than_a_fifth_of_a_second
         # Only items that arrived after their gap had been given up are out of order.
         for number in late:
             assert any(given_at[key, other] <= came[key, number] for other in mine if other > number)
+
+
+def test_skipping_releases_what_waited_for_the_skipped_numbers() -> None:
+    order: AuthorOrder[str, int] = AuthorOrder()
+    assert [order.take("a", number, number, 1, 0.0) for number in (3, 5, 7)] == [[], [], []]
+    assert [order.skip("a", number) for number in (4, 2)] == [[3, 5], []]
+    assert order.take("a", 6, 6, 1, 0.0) == [6, 7]

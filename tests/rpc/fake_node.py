@@ -46,7 +46,7 @@ class Topics:
         self.emit = emit
         self.joined: dict[TopicId, JoinRequest] = {}
 
-    async def join(self, request: JoinRequest) -> Any:
+    async def join(self, request: JoinRequest, history: object = None) -> Any:
         created = request.topic_id not in self.joined
         self.joined[request.topic_id] = request
         self.emit(TopicStateEvent(request.topic_id.hex(), "joined", 1, None, None))
@@ -169,7 +169,7 @@ class Node:
             rendezvous=SimpleNamespace(schemes=["announce"]),
         )
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
-        self.topics = Topics(emit)
+        self.topics = self.history = Topics(emit)
         self.peers = Peers()
         self.discovery = Discovery(emit)
         self.insight = SimpleNamespace(tick=lambda: None)

@@ -85,7 +85,7 @@ def forged(content: bytes) -> bytes:
 @pytest.mark.parametrize("payload", [b"", b"hello", bytes(3942), MAGIC])
 def test_a_genuine_envelope_is_unwrapped(world: World, mode: Mode, payload: bytes) -> None:
     opened = world.judge(world.message(payload, seq=41), mode)
-    assert opened == OpenedEnvelope(payload, AUTHOR.endpoint_id, SESSION, 41)
+    assert opened == OpenedEnvelope(payload, AUTHOR.endpoint_id, SESSION, 41, NOW_MS)
     assert isinstance(opened, OpenedEnvelope)
     assert opened.is_verified
 
@@ -240,7 +240,7 @@ def test_every_changed_bit_is_refused_and_burns_nothing(world: World, mode: Mode
             assert judged == (Flaw.UNSIGNED if mode is Mode.SIGNED else OpenedEnvelope(bytes(changed)))
         else:
             assert isinstance(judged, Flaw), (at, bit)
-    assert world.judge(content, mode) == OpenedEnvelope(b"hello", AUTHOR.endpoint_id, SESSION, 7)
+    assert world.judge(content, mode) == OpenedEnvelope(b"hello", AUTHOR.endpoint_id, SESSION, 7, NOW_MS)
 
 
 @given(cut=st.integers(1, 119), mode=st.sampled_from(JUDGING))

@@ -38,6 +38,13 @@ def test_the_bounds_of_age_ranges_and_tombstones(beyond: int) -> None:
     assert (len(archive), len(archive.tombstones)) == (beyond <= 0, 1)
 
 
+def test_messages_are_kept_again_after_the_clock_was_set_back() -> None:
+    archive, true_ms = archive_of([(1, 1), (1, 2)], most=1), NOW_MS - MS_PER_HOUR
+    archive.trim(true_ms)
+    archive.add(position_at(true_ms), b"current", true_ms)
+    assert list(archive.newest_first()) == [(position_at(true_ms), b"current")]
+
+
 def test_a_message_that_is_too_old_to_keep_is_new_once() -> None:
     archive = archive_of([(1, 2), (1, 3)], most=1)
     assert [archive.add(position(1, seq), b"x", NOW_MS) for seq in (1, 1, 2, 3)] == [

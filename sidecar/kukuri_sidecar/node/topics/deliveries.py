@@ -116,7 +116,7 @@ class Deliveries:
             self._tell(event)
 
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
-        """Report a verified message from a neighbour's history, unless it came before history was turned on."""
+        """Report a verified message of a neighbour's history, unless it came live while history was off."""
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)
         if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):

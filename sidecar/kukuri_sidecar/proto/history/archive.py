@@ -54,12 +54,18 @@ class Archive:
     def trim(self, wall_ms: int) -> None:
         """Evict the messages and tombstones that exceed the limits."""
         kept, limits, start = self._kept, self.limits, self._window_start(wall_ms)
+        # Messages that we wrote while our clock was ahead would otherwise displace the current ones.
+        while len(kept) > limits.max_messages and time_of(kept[-1]) > wall_ms + self._live_ms:
+            self.size_bytes -= len(self.rows.pop(kept.pop()))
         while kept and (
             kept[0] < start or len(kept) > limits.max_messages or self.size_bytes > limits.max_bytes
         ):
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
+        # After our clock was set back, a tombstone in the future would keep all new messages out.
+        while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
+            del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
             del self.rows[tombstones.pop(0)]
 
