@@ -26,9 +26,8 @@ from kukuri_sidecar.wire.hello_message import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 
-ATTEMPTS = (
-    3  # A request is sent this many times at most: datagrams get lost, and older sidecars never answer.
-)
+# A request is sent this many times at most: datagrams get lost, and older sidecars never answer.
+ATTEMPTS = 3
 RETRY_S = 1.0
 # Answers that take longer than this are ignored, which keeps the error of a clock reading below 5 s.
 ANSWER_TIMEOUT_S = 10.0
