@@ -11,7 +11,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import get_args
@@ -76,10 +76,10 @@ class Terminal:
 
 
 @contextmanager
-def terminal(*arguments: str, **env: str) -> Iterator[Terminal]:
+def terminal(*arguments: str, program: Sequence[str] = (), **env: str) -> Iterator[Terminal]:
     ours, theirs = pty.openpty()
     size = {"COLUMNS": "100", "LINES": "30"}
-    line = [*command(), *arguments]
+    line = [*(program or command()), *arguments]
     with subprocess.Popen(
         line, stdin=theirs, stdout=theirs, stderr=theirs, env={**ENV, **size, **env}
     ) as one:

@@ -16,6 +16,7 @@ EXAMPLES = """\
 examples:
   kukuri-sidecar doctor                      why are no peers found?
   kukuri-sidecar chat holiday                talk with whoever is in this topic
+  kukuri-sidecar chat holiday --history      also read what was said before you came
   echo hello | kukuri-sidecar chat holiday   send one line, wait until it has arrived
   kukuri-sidecar watch --topic holiday       peers, topics and rates, live
   kukuri-sidecar resolve ID --json           where is an endpoint?
@@ -60,6 +61,11 @@ def make_parser() -> argparse.ArgumentParser:
     chat = _add(commands, "chat", "talk in a topic; lines of stdin are sent")
     chat.add_argument("topic", metavar="TOPIC", help="its name; whoever uses the same one is there")
     chat.add_argument("--name", default="", help="what others see; default: the beginning of your id")
+    chat.add_argument(
+        "--history",
+        action="store_true",
+        help="show and pass on the last 24 hours; hears only members who sign, as this option does",
+    )
 
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
     resolve.add_argument("id", metavar="ID", help="an endpoint id: 64 hex digits, or base32")

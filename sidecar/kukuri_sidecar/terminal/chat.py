@@ -7,7 +7,11 @@ import json
 import sys
 import threading
 from base64 import b64decode, b64encode
+from collections import deque
+from contextlib import ExitStack
+from datetime import datetime
 
+from kukuri_sidecar.terminal.backlog import HISTORY, Backlog, read_history
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.screen import console, plain, print_json
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
@@ -19,17 +23,25 @@ SHORT = 10
 CLEAR_LINE = "\r\x1b[K"
 PROMPT = "› "
 END_KEYS = "Ctrl-Z and Enter" if sys.platform == "win32" else "Ctrl-D"
+UNSIGNED = "somebody here writes without a signature and is not shown; ask them to use --history too"
 
 
 class Chat:
     """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
-    def __init__(self, *, as_json: bool) -> None:
+    def __init__(self, *, as_json: bool, has_history: bool) -> None:
+        self.backlog = Backlog()
+        self._has_history = has_history
         self._as_json = as_json
         self._is_live = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
         self._screen = console()
         self._fates: dict[str, str] = {}
         self._told = threading.Condition()
+        # The sidecar drops messages by their age and this list by their arrival, so the list is longer.
+        self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
+        self._printing = threading.Lock()
+        # Without this lock, a line just typed could be read from the history before its id is known.
+        self._publishing = threading.Lock()
 
     def on_event(self, event: Json) -> None:
         """Show an event."""
@@ -37,14 +49,60 @@ class Chat:
             with self._told:
                 self._fates[event["message_id"]] = event["state"]
                 self._told.notify_all()
-        if self._as_json:
+        with self._printing:
+            self._show_event(event)
+
+    def _show_event(self, event: Json) -> None:
+        if event["type"] == "topic.message":
+            if event["late"]:
+                self.backlog.on_late_message()
+            elif not (self._has_history and event["message_id"] in self._shown_ids):
+                self._show_message(event)
+        elif self._as_json:
             print_json(event)
-        elif event["type"] == "topic.message":
-            name, text = _read(event)
-            self.say(f"{name}  ", text, style="bold cyan")
+        elif event["type"] == "topic.invalid" and event["reason"] == "unsigned":
+            self.say(UNSIGNED, style="yellow")
         elif event["type"] in ("topic.neighbor_up", "topic.neighbor_down"):
             sign = "+" if event["type"].endswith("up") else "-"
             self.say(f"{sign} {event['endpoint_id'][:SHORT]}", style="dim")
+
+    def _show_message(self, message: Json) -> None:
+        self._shown_ids.append(message["message_id"])
+        if self._as_json:
+            print_json(message)
+            return
+        name, text = _read(message)
+        time = f"{_local_time(message['author_time_ms'])} " if self._has_history else ""
+        self.say(f"{time}{name}  ", text, style="bold cyan")
+
+    def show_history(self, host: Host, topic_id: str) -> None:
+        """Print the messages of the sidecar's history that are not on the screen yet."""
+        with self._publishing:
+            messages = read_history(host, topic_id)
+        with self._printing:
+            shown_ids = {*self._shown_ids}
+            messages = [message for message in messages if message["message_id"] not in shown_ids]
+            is_framed = messages and not self._as_json
+            if is_framed:
+                self.say("-- said earlier --", style="dim")
+            for message in messages:
+                self._show_message({"type": "history", "topic_id": topic_id, **message})
+            if is_framed:
+                self.say("-- now --", style="dim")
+
+    def publish(self, host: Host, topic_id: str, payload: bytes) -> str:
+        """Send a message and return its id. Raises RpcError."""
+        with self._publishing:
+            message_id: str = host.call(
+                "topic.publish",
+                topic_id=topic_id,
+                payload_b64=b64encode(payload).decode(),
+                if_isolated="queue",
+                confirm=True,
+            )["message_id"]
+            with self._printing:
+                self._shown_ids.append(message_id)
+        return message_id
 
     def say(self, head: str, text: str = "", *, style: str = "") -> None:
         """Print a line."""
@@ -72,39 +130,43 @@ class Chat:
 
 def run(arguments: argparse.Namespace) -> int:
     """Publish each line of stdin and print incoming messages; return 1 if a sent line is not acknowledged."""
-    chat, sent = Chat(as_json=arguments.json), []
-    with Host(own_options(arguments), chat.on_event) as host:
+    chat, sent = Chat(as_json=arguments.json, has_history=arguments.history), []
+    with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
-        topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer)["topic_id"]
+        # History is optional because it needs mode signed, which rejects the messages of a plain chat.
+        options = {"mode": "signed", "history": HISTORY} if arguments.history else {}
+        topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
+            "topic_id"
+        ]
         ticket = host.call("node.ticket")["ticket"]
         if not arguments.json:
             chat.say(arguments.topic, f"  type and press Enter; {END_KEYS} ends", style="bold")
             if ticket:
                 chat.say(f"a friend can join with --peer {ticket}", style="dim")
+        if arguments.history:
+            stack.enter_context(chat.backlog.following(lambda: chat.show_history(host, topic_id)))
         for text in typed_lines():
             if text:
                 payload = json.dumps({"name": arguments.name, "text": text}, ensure_ascii=False).encode()
                 try:
-                    published = host.call(
-                        "topic.publish",
-                        topic_id=topic_id,
-                        payload_b64=b64encode(payload).decode(),
-                        if_isolated="queue",
-                        confirm=True,
-                    )
+                    sent.append(chat.publish(host, topic_id, payload))
                 except RpcError as exc:
                     chat.say(f"not sent: {exc}", style="red")
-                else:
-                    sent.append(published["message_id"])
             chat.prompt()
         return 0 if chat.is_delivered(sent) else EXIT_UNDELIVERED
+
+
+def _local_time(time_ms: int) -> str:
+    """Format a Unix time as hours and minutes, preceded by the weekday unless it is today."""
+    time = datetime.fromtimestamp(time_ms / 1000)
+    return time.strftime("%H:%M" if time.date() == datetime.now().date() else "%a %H:%M")
 
 
 def _read(event: Json) -> tuple[str, str]:
     """Return (sender name, text) of a chat message. The name is chosen by the sender and not verified."""
     text = b64decode(event["payload_b64"]).decode(errors="replace")
-    who = str(event["delivered_from"][:SHORT])
+    who = str(event["author"] or event["delivered_from"])[:SHORT]
     try:
         value = json.loads(text)
     except ValueError:

@@ -1,0 +1,88 @@
+"""Earlier messages for ``chat --history``.
+
+Late messages arrive newest first, and a terminal cannot insert lines above. So they are not printed as they
+arrive: when they stop coming, the sidecar's history is read and printed oldest first.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+
+from kukuri_sidecar.terminal.host import Host, Json, SidecarGone
+
+HISTORY = {"hours": 24, "max_messages": 1000}
+PAGE_MESSAGES = 64  # the largest ``limit`` that ``topic.history`` accepts
+SETTLE_S = 1.0  # a transfer of history counts as complete after this long without a late message
+SETTLE_ROUNDS = 10  # a transfer that is still running after this many waits is printed in parts
+
+
+class Backlog:
+    """Decides when the history is printed: at the start, and after each transfer of late messages."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._late_messages = 0
+        self._is_ending = False
+
+    def on_late_message(self) -> None:
+        """Record that the history contains a message that has not been printed."""
+        with self._changed:
+            self._late_messages += 1
+            self._changed.notify()
+
+    @contextmanager
+    def following(self, show: Callable[[], None]) -> Iterator[None]:
+        """Call ``show`` now, then on a thread after each transfer, including one that the exit cuts short."""
+        show()
+        thread = threading.Thread(target=self._follow, args=(show,), name="backlog", daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._is_ending = True
+                self._changed.notify()
+            thread.join()
+
+    def _follow(self, show: Callable[[], None]) -> None:
+        # The main thread reports these errors when it next calls the sidecar or prints.
+        with suppress(SidecarGone, BrokenPipeError):
+            while self._wait_for_transfer():
+                is_last = self._is_ending
+                show()
+                if is_last:
+                    return
+
+    def _wait_for_transfer(self) -> bool:
+        """Wait until late messages have come and stopped; return False if the chat ends without any."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._late_messages or self._is_ending)
+            for _ in range(SETTLE_ROUNDS):
+                count = self._late_messages
+                self._changed.wait_for(lambda: self._is_ending, SETTLE_S)
+                if self._late_messages == count:
+                    break
+            count, self._late_messages = self._late_messages, 0
+            return count > 0
+
+
+def read_history(host: Host, topic_id: str) -> list[Json]:
+    """Return all messages that the sidecar keeps of a topic, oldest first."""
+    messages, before = [], None
+    while True:
+        page = host.call("topic.history", topic_id=topic_id, before=before, limit=PAGE_MESSAGES)
+        messages += page["messages"]
+        if (before := page["before"]) is None:
+            return in_authors_order(messages)
+
+
+def in_authors_order(messages: Iterable[Json]) -> list[Json]:
+    """Sort by time, but keep each author's messages in sequence even if the author's clock was set back."""
+    by_time = sorted(messages, key=lambda message: (message["author_time_ms"], message["author"]))
+    sessions: dict[tuple[str, int], list[Json]] = defaultdict(list)
+    for message in sorted(by_time, key=lambda message: -message["author_seq"]):
+        sessions[message["author"], message["author_session"]].append(message)
+    return [sessions[message["author"], message["author_session"]].pop() for message in by_time]

@@ -1,0 +1,119 @@
+"""`chat --history` between real processes, and `chat` with the released `chat`."""
+
+import json
+import re
+from base64 import b64decode
+from datetime import UTC, datetime
+from itertools import permutations
+from pathlib import Path
+
+import pytest
+
+from kukuri_sidecar.terminal.backlog import PAGE_MESSAGES, in_authors_order
+from peers import released
+from terminal.test_commands import run, terminal
+
+CHAT = ("chat", "holiday")
+WITH_HISTORY = (*CHAT, "--history")
+TICKET = r"--peer (endpoint\w+)\W"
+
+
+def messages_in(output: str) -> list[str]:
+    """Return "name: text" for each line that shows a message with its time."""
+    uncoloured = re.sub(r"\x1b\[[0-9;]*[mK]", "", output)
+    return [f"{name}: {text}" for name, text in re.findall(r"\d\d:\d\d (\w+)  ([^\r\n]*)", uncoloured)]
+
+
+def test_a_newcomer_reads_what_was_said_before_also_after_a_restart(tmp_path: Path) -> None:
+    as_cy = (*WITH_HISTORY, "--name", "cy", "--data-dir", str(tmp_path))
+    said = ["bob: hi", "bob: hi", "bob: bye"]
+    with terminal(*WITH_HISTORY, "--name", "ann") as ann:
+        via_ann = ("--peer", ann.until(TICKET)[1])
+        assert run(*WITH_HISTORY, "--name", "bob", *via_ann, said="hi\nhi\nbye\n").returncode == 0
+        ann.until("bob.*bye")
+        with terminal(*as_cy, *via_ann) as cy:
+            cy.until("-- now --")
+            cy.type("missed him\n")
+            ann.until("cy.*missed him")
+            cy.type("\x04")
+            assert cy.end() == 0
+            assert messages_in(cy.seen) == said
+        assert run(*WITH_HISTORY, "--name", "dee", *via_ann, said="anybody?\n").returncode == 0
+        ann.until("dee.*anybody")
+        said += ["cy: missed him", "dee: anybody?"]
+        with terminal(*as_cy, *via_ann) as cy:
+            cy.until("dee.*anybody")
+            cy.type("\x04")
+            assert cy.end() == 0
+            assert messages_in(cy.seen) == said
+        ann.type("\x04")
+        assert ann.end() == 0
+        assert messages_in(ann.seen) == said
+    alone = run(*as_cy, TZ="UTC").stdout
+    assert messages_in(alone) == said
+    first = next(
+        one for one in map(json.loads, run(*as_cy, "--json").stdout.splitlines()) if one["type"] == "history"
+    )
+    assert f"{datetime.fromtimestamp(first['author_time_ms'] / 1000, UTC):%H:%M} bob  hi" in alone
+
+
+def test_a_history_of_about_one_page_is_read_whole(tmp_path: Path) -> None:
+    as_bob = (*WITH_HISTORY, "--json", "--data-dir", str(tmp_path))
+    said: list[str] = []
+    with terminal(*WITH_HISTORY) as ann:
+        ticket = ann.until(TICKET)[1]
+        for count in (PAGE_MESSAGES - 1, 1, 1, 0):
+            lines = [f"line {len(said) + index}." for index in range(count)]
+            bob = run(*as_bob, "--peer", ticket, said="\n".join(lines))
+            assert bob.returncode == 0, bob.stdout + bob.stderr
+            kept = [one for one in map(json.loads, bob.stdout.splitlines()) if one["type"] == "history"]
+            assert [json.loads(b64decode(one["payload_b64"]))["text"] for one in kept] == said
+            said += lines
+            ann.until(re.escape(said[-1]))
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        pytest.param([("ben", 1, 7, 10), ("ada", 1, 1, 20), ("ben", 1, 8, 30)], id="two authors"),
+        pytest.param([("ada", 1, 1, 10), ("ada", 1, 2, 10), ("ben", 1, 1, 10)], id="one millisecond"),
+        pytest.param([("ada", 1, 1, 30), ("ada", 1, 2, 10), ("ben", 1, 1, 40)], id="clock set back"),
+        pytest.param([("ada", 9, 5, 10), ("ada", 2, 1, 20), ("ada", 2, 2, 30)], id="author restarted"),
+    ],
+)
+def test_the_order_is_the_authors(rows: list[tuple[str, int, int, int]]) -> None:
+    fields = ("author", "author_session", "author_seq", "author_time_ms")
+    said = [dict(zip(fields, row, strict=True)) for row in rows]
+    for arrivals in permutations(said):
+        assert in_authors_order(arrivals) == said
+
+
+@pytest.mark.long
+def test_chat_talks_with_the_released_chat() -> None:
+    with terminal(*CHAT, "--name", "old", program=released.command()) as old:
+        via_old = ("--name", "new", "--peer", old.until(TICKET)[1])
+        with terminal(*CHAT, *via_old) as new:
+            new.type("hello\n")
+            old.until("new.*hello")
+            old.type("welcome\n")
+            new.until("old.*welcome")
+            new.type("\x04")
+            assert new.end() == 0
+        with terminal(*WITH_HISTORY, *via_old) as new:
+            new.type("signed\n")
+            old.until("new.*signed")
+            old.type("unsigned\n")
+            new.until("writes without a signature")
+
+
+@pytest.mark.long
+def test_history_keeps_the_messages_of_a_released_chat_that_signs() -> None:
+    with terminal(*WITH_HISTORY) as ann:
+        via_ann = ("--peer", ann.until(TICKET)[1])
+        as_old = (*CHAT, "--name", "old", *via_ann)
+        with terminal(*as_old, program=released.command(), KUKURI_SIDECAR_GOSSIP__MODE="signed") as old:
+            old.type("hello\n")
+            ann.until("old.*hello")
+            with terminal(*WITH_HISTORY, *via_ann) as cy:
+                cy.until("-- now --")
+                assert messages_in(cy.seen) == ["old: hello"]
