@@ -101,8 +101,11 @@ def session(one: Window) -> None:
     one.wait("searches", lambda: "Looked" in one.text(".alone"))
     time.sleep(3)
     photograph(one, "alone")
+    time.sleep(20)  # lets the others talk before the app joins them
     one.type("#join", "night trains\ue007")
     one.wait_for("night trains", "header.topic")
+    one.wait("history", lambda: one.run("return document.querySelector('.away + .message') !== null"))
+    photograph(one, "history")
     one.wait("conversation", lambda: one.run("return document.querySelectorAll('.message').length") >= 8)
     one.type(".composer textarea", "Ten o’clock it is. I take the bunk by the door.\ue007")
     one.wait("answers", lambda: one.run("return document.querySelectorAll('.message').length") >= 12)

@@ -62,6 +62,38 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
         assert ada.text(".messages").count("Since Tuesday") == 1
 
 
+def test_a_newcomer_reads_what_was_said_before_also_after_a_restart(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    said = ["Beans?", "Not yet.", "Radishes, then."]
+
+    def shows_all(one: Window) -> None:
+        script = "return Array.from(document.querySelectorAll('.message p'), (line) => line.innerText)"
+        one.wait("history", lambda: one.run(script) == said)
+
+    with window(display, tmp_path / "ada", network) as ada:
+        join(ada)
+        with window(display, tmp_path / "ben", network) as ben:
+            join(ben)
+            ada.wait_for("Linked to 1 person", "header.topic")
+            for author, reader, text in zip((ada, ben, ada), (ben, ada, ben), said, strict=True):
+                say(author, text)
+                reader.wait_for(text, ".messages")
+        with window(display, tmp_path / "cy", network) as cy:
+            # The page saves nothing, so after the restart only the sidecar can know the messages.
+            cy.run("Storage.prototype.setItem = () => {}")
+            join(cy)
+            shows_all(cy)
+            cy.wait_for("Said before you came", ".messages")
+            sidecar = sidecar_of(cy)
+            cy.wait("topic on disk", (tmp_path / "cy/dev.kukuri.kanoko/kukuri/topics.json").exists)
+    assert goes(sidecar)
+    with window(display, tmp_path / "cy", network) as cy:
+        cy.wait_for(TOPIC, ".topics")
+        cy.click(".topics a")
+        shows_all(cy)
+
+
 def test_a_killed_app_leaves_no_process(display: str, network: dict[str, str], tmp_path: Path) -> None:
     with window(display, tmp_path, network) as one:
         sidecar = sidecar_of(one)

@@ -1,8 +1,10 @@
 /**
  * `npm run browser`: the page in a plain browser with a real sidecar, for whoever works on its looks without Rust. The
- * development server stands where Tauri and the plugin stand in the app.
+ * development server stands where Tauri and the plugin stand in the app. KANOKO_PROFILE names a folder that keeps the
+ * key, topics and history between runs.
  */
 import type { IncomingMessage } from "node:http";
+import { resolve as resolvePath } from "node:path";
 import type { Plugin } from "vite";
 
 import { KeptSidecar, RpcError, Sidecar } from "../../../packages/node/client.mjs";
@@ -57,8 +59,10 @@ export function browser(): Plugin {
     apply: (_, { command, mode }) => command === "serve" && mode !== "tauri",
     transformIndexHtml: () => [{ tag: "script", children: SHIM, injectTo: "head-prepend" }],
     async configureServer(server) {
+      const folder = process.env.KANOKO_PROFILE;
+      const profile = folder ? { data_dir: resolvePath(folder) } : { ephemeral: true };
       sidecar = Sidecar.keep((one) =>
-        one.call("initialize", { api_version: 1, client: { name: "kanoko-browser" }, ephemeral: true }),
+        one.call("initialize", { api_version: 1, client: { name: "kanoko-browser" }, ...profile }),
       );
       await sidecar.start();
       server.httpServer?.once("close", () => void sidecar?.close());

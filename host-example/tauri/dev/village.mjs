@@ -14,6 +14,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { findSidecar, Sidecar } from "../../../packages/node/client.mjs";
 
+const HISTORY = { hours: 24, max_messages: 500 };
 const NAMES = ["Aoi", "Marek", "Inês", "Tomoe", "Jonas", "Wanjiru", "Lucía", "Henrik", "さくら"];
 /** @type {Record<string, [who: number, text: string][]>} */
 const TALKS = {
@@ -83,7 +84,7 @@ async function talk(topic) {
   const lines = TALKS[topic] ?? [];
   const members = [...new Set(lines.map(([who]) => who))];
   const ids = await Promise.all(
-    members.map((who) => people[who]?.sidecar.call("topic.join", { topic, mode: "signed" })),
+    members.map((who) => people[who]?.sidecar.call("topic.join", { topic, mode: "signed", history: HISTORY })),
   );
   const topic_id = ids[0]?.topic_id ?? "";
   for (let turn = 0; ; turn++) {

@@ -1,12 +1,14 @@
 /** Keeps the world up to date: hears events, and asks for what events do not tell. */
-import { call, KukuriError, start, states, subscribe, type MetricsGetResult } from "tauri-plugin-kukuri-api";
+import { call, KukuriError, start, states, subscribe, type MetricsGetResult, type TopicHistoryResult } from "tauri-plugin-kukuri-api";
 
 import { EVERY_MS, keep, sample, WINDOW_MS } from "./figures.ts";
-import { encode, hear, remember, type World } from "./world.ts";
+import { encode, hear, HISTORY, recall, remember, type World } from "./world.ts";
 
 const TYPES = ["topic.*", "peer.state", "node.changed", "health.changed"];
 /** Several events in a row are one look. */
 const LOOK_MS = 120;
+/** The largest `limit` that `topic.history` accepts. */
+const PAGE_MESSAGES = 64;
 
 export class Live {
   #look: ReturnType<typeof setTimeout> | undefined;
@@ -37,6 +39,7 @@ export class Live {
       this.changed();
       if (state.phase === "running") {
         this.lookSoon();
+        void this.#recallTopics().catch(ignoreEnd);
         void this.#measure().catch(ignoreEnd);
       }
     }
@@ -47,6 +50,25 @@ export class Live {
       if (hear(this.world, event, this.open())) this.lookSoon();
       this.changed();
     }
+  }
+
+  /** Messages that the sidecar kept from earlier runs cause no events, so they have to be read. */
+  async #recallTopics() {
+    const { topics } = await call("topic.list");
+    const signed = topics.filter(({ mode, state }) => mode === "signed" && state !== "paused");
+    await Promise.all(signed.map(({ topic_id }) => this.#recall(topic_id)));
+  }
+
+  async #recall(topic_id: string) {
+    // Joining again switches history on for a topic that was remembered without it.
+    await call("topic.join", { topic_id, mode: "signed", history: HISTORY });
+    let before: TopicHistoryResult["before"] = null;
+    do {
+      const page: TopicHistoryResult = await call("topic.history", { topic_id, before, limit: PAGE_MESSAGES });
+      recall(this.world, topic_id, page.messages);
+      this.changed();
+      before = page.before;
+    } while (before !== null);
   }
 
   /** Topics, peers and we ourselves, as they are now. */
@@ -98,7 +120,7 @@ export class Live {
 
   /** Returns the topic's id. */
   async join(topic: string): Promise<string> {
-    const { topic_id } = await call("topic.join", { topic, mode: "signed", remember: true });
+    const { topic_id } = await call("topic.join", { topic, mode: "signed", remember: true, history: HISTORY });
     await this.look();
     return topic_id;
   }

@@ -10,6 +10,7 @@ import type {
   Position,
   PrivacyDescribeResult,
   State,
+  TopicHistoryResult,
   TopicInfo,
 } from "tauri-plugin-kukuri-api";
 
@@ -17,13 +18,21 @@ import type { Sample } from "./figures.ts";
 
 /** Kept per topic; the sidecar itself keeps 4096 events. */
 export const KEPT_MESSAGES = 500;
+/** What the sidecar keeps of each topic, and passes on to whoever joins later. */
+export const HISTORY = { hours: 24, max_messages: KEPT_MESSAGES };
 
 export interface Message {
   id: string;
   author: string;
   name: string | null;
   text: string;
+  /** When it was written, by the author's clock. */
   ts_ms: number;
+  /** Authors number their messages (`seq`), anew with each start of their sidecar (`session`). */
+  session?: number;
+  seq?: number;
+  /** True if it was said while we were away, and came from a neighbour's history. */
+  late?: boolean;
   /** Ours: what became of it. */
   fate?: "sending" | "sent" | "waiting" | "lost";
   /** Others': the neighbour who handed it to us, and how many hops it came. */
@@ -78,18 +87,23 @@ export function hear(world: World, event: AnyEvent & Position, open: string | nu
   switch (event.type) {
     case "topic.message": {
       if (!event.author) return false;
-      const { name, text } = decode(event.payload_b64);
-      const message: Message = {
+      const message = remember(world, event.topic_id, {
         id: event.message_id,
         author: event.author,
-        name,
-        text,
-        ts_ms: event.ts_ms,
-        via: event.delivered_from,
-        hops: event.round,
-      };
-      if (!remember(world, event.topic_id, message)) return false;
+        ...decode(event.payload_b64),
+        ts_ms: event.author_time_ms ?? event.ts_ms,
+        session: event.author_session ?? undefined,
+        seq: event.author_seq ?? undefined,
+      });
+      // Events are repeated after a reload; `via` or `late` shows that this one was counted already.
+      if (!message || message.via || message.late || message.author === world.info?.endpoint_id) return false;
       if (event.topic_id !== open) world.unread[event.topic_id] = (world.unread[event.topic_id] ?? 0) + 1;
+      if (event.late) {
+        // The author may have left long ago, so the picture of the neighbourhood stays as it is.
+        message.late = true;
+        return false;
+      }
+      Object.assign(message, { via: event.delivered_from, hops: event.round });
       world.pulse = { via: event.delivered_from, author: event.author, count: world.pulse.count + 1 };
       return false;
     }
@@ -108,15 +122,32 @@ export function hear(world: World, event: AnyEvent & Position, open: string | nu
   }
 }
 
-/** False when it was known: after a reload events are told again. */
-export function remember(world: World, topic: string, message: Message): boolean {
+/** Take in a page of `topic.history`. Only events make a message count as unread. */
+export function recall(world: World, topic: string, page: TopicHistoryResult["messages"]) {
+  for (const { message_id: id, author, payload_b64, author_time_ms, author_session, author_seq } of page) {
+    const place = { ts_ms: author_time_ms, session: author_session, seq: author_seq };
+    remember(world, topic, { id, author, ...decode(payload_b64), ...place });
+  }
+}
+
+/** Add a message, or update the one with its id. Returns the stored message; null if it is too old to be kept. */
+export function remember(world: World, topic: string, message: Message): Message | null {
   const messages = (world.messages[topic] ??= []);
-  if (messages.some((known) => known.id === message.id)) return false;
-  let at = messages.length;
-  while (at > 0 && messages[at - 1]!.ts_ms > message.ts_ms) at--;
-  messages.splice(at, 0, message);
-  messages.splice(0, messages.length - KEPT_MESSAGES);
-  return true;
+  const known = messages.find(({ id }) => id === message.id);
+  if (known) return Object.assign(known, message);
+  messages.splice(indexFor(message, messages), 0, message);
+  const dropped = messages.splice(0, messages.length - KEPT_MESSAGES);
+  return dropped.includes(message) ? null : message;
+}
+
+/** Messages stand by time, but an author's numbers come first: clocks can be set back, and times can be equal. */
+function indexFor({ author, session, seq, ts_ms }: Message, messages: Message[]): number {
+  const byTime = messages.findLastIndex((other) => other.ts_ms <= ts_ms) + 1;
+  if (seq === undefined) return byTime;
+  const isSameSession = (other: Message) => other.author === author && other.session === session;
+  const previous = messages.findLastIndex((other) => isSameSession(other) && other.seq! < seq);
+  const next = messages.findIndex((other) => isSameSession(other) && other.seq! > seq);
+  return Math.min(Math.max(byTime, previous + 1), next < 0 ? messages.length : next);
 }
 
 /** The payload of `make chat` and `kukuri-sidecar chat` too; any other is shown as text. */

@@ -4,7 +4,7 @@ import { repeat } from "lit-html/directives/repeat.js";
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import type { Message } from "../world.ts";
+import { HISTORY, type Message } from "../world.ts";
 import { alone } from "./alone.ts";
 import { dot } from "./dot.ts";
 
@@ -37,11 +37,12 @@ export function talk(shell: Shell, id: string) {
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0" ${ref(stayAtTheEnd)}>
       ${neighbours === 0 && topic ? alone(shell, topic) : nothing}
       ${messages.length === 0 && neighbours > 0 ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
+      <p class="kept">${words.topic.kept(HISTORY.hours)}</p>
       <ol>
         ${repeat(
           messages,
           (message) => message.id,
-          (message, index) => line(shell, message, messages[index - 1]),
+          (message, index) => line(shell, message, messages[index - 1], messages[index + 1]),
         )}
       </ol>
       ${unsigned ? html`<p class="still">${words.topic.unsigned}</p>` : nothing}
@@ -50,10 +51,10 @@ export function talk(shell: Shell, id: string) {
   `;
 }
 
-function line(shell: Shell, message: Message, before: Message | undefined) {
+function line(shell: Shell, message: Message, before: Message | undefined, after: Message | undefined) {
   const { words, choices } = shell;
-  const { author, ts_ms, text, fate } = message;
-  const opens = before?.author !== author || ts_ms - before.ts_ms > BREATH_MS;
+  const { author, ts_ms, text, fate, late } = message;
+  const opens = before?.author !== author || before.late !== late || ts_ms - before.ts_ms > BREATH_MS;
   const at = new Date(ts_ms);
   const time = at.toLocaleTimeString(choices.language, { hour: "numeric", minute: "2-digit" });
   const day = at.toLocaleDateString(choices.language, { month: "long", day: "numeric", weekday: "long" });
@@ -69,6 +70,7 @@ function line(shell: Shell, message: Message, before: Message | undefined) {
       <p>${text}</p>
       ${fate && words.topic.fate[fate] ? html`<small class="fate ${fate}">${words.topic.fate[fate]}</small>` : nothing}
     </li>
+    ${late && !after?.late ? html`<li class="away">${words.topic.away}</li>` : nothing}
   `;
 }
 

@@ -44,6 +44,8 @@ export const en = {
     by: (name: string, hops: number) =>
       hops > 0 ? `Signed. Came by way of ${name}, ${hops + 1} steps` : `Signed. Came straight from its author`,
     unsigned: "Somebody here writes without a signature. Those messages are not shown.",
+    kept: (hours: number) => `Whoever joins this topic can read its last ${hours} hours.`,
+    away: "↑ Said before you came",
     quiet: "Nothing was said yet. You could begin.",
   },
 

@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+
+import type { AnyEvent, Position } from "tauri-plugin-kukuri-api";
+
+import { emptyWorld, encode, hear, KEPT_MESSAGES, recall, remember, restore, save, type World } from "../src/world.ts";
+
+const TOPIC = "aa".repeat(32);
+
+const kept = (author: string, author_seq: number, author_time_ms: number, author_session = 1) => ({
+  message_id: `${author} ${author_session} ${author_seq}`,
+  payload_b64: encode(author, "hi"),
+  author,
+  author_session,
+  author_seq,
+  author_time_ms,
+});
+type Kept = ReturnType<typeof kept>;
+
+function arrive(world: World, message: Kept, late = true) {
+  const event = { type: "topic.message", topic_id: TOPIC, ...message, late, delivered_from: "cy", ts_ms: 9999 };
+  hear(world, event as AnyEvent & Position, null);
+}
+
+const shown = (world: World) => world.messages[TOPIC]?.map(({ id, ts_ms }) => [id, ts_ms]);
+const expected = (said: Kept[]) => said.map(({ message_id, author_time_ms }) => [message_id, author_time_ms]);
+
+const permutations = (said: Kept[]): Kept[][] =>
+  said.length ? said.flatMap((one, at) => permutations(said.toSpliced(at, 1)).map((rest) => [one, ...rest])) : [[]];
+
+for (const [what, said] of Object.entries({
+  "two authors": [kept("ben", 7, 10), kept("ada", 1, 20), kept("ben", 8, 30), kept("ada", 2, 40)],
+  "one millisecond": [kept("ada", 0, 10), kept("ada", 1, 10), kept("ada", 2, 10)],
+  "a clock that was set back": [kept("ada", 1, 30), kept("ada", 2, 10), kept("ada", 3, 20)],
+  "an author who restarted": [kept("ada", 5, 10, 9), kept("ada", 1, 20, 2), kept("ada", 2, 30, 2)],
+})) {
+  test(`order and times are the authors', however messages arrive: ${what}`, () => {
+    for (const arrivals of permutations(said)) {
+      const world = emptyWorld();
+      for (const message of arrivals) arrive(world, message);
+      assert.deepEqual(shown(world), expected(said));
+    }
+  });
+}
+
+test("after a restart the sidecar's history fills the gaps, and nothing stands twice", () => {
+  const said = [kept("ada", 1, 10), kept("me", 1, 20), kept("ada", 2, 30)];
+  const before = emptyWorld();
+  arrive(before, said[0]!);
+  remember(before, TOPIC, { id: said[1]!.message_id, author: "me", name: null, text: "hi", ts_ms: 21, fate: "sent" });
+  const world = emptyWorld();
+  restore(world, save(before));
+  recall(world, TOPIC, said.toReversed());
+  assert.deepEqual(shown(world), expected(said));
+  assert.deepEqual(world.messages[TOPIC]?.map(({ late, fate }) => late ?? fate), [true, "sent", undefined]);
+  assert.equal(world.unread[TOPIC], 1);
+});
+
+test("a late message is unread once, also when a page of history had it first", () => {
+  const [world, message] = [emptyWorld(), kept("ada", 1, 10)];
+  recall(world, TOPIC, [message]);
+  arrive(world, message);
+  arrive(world, message);
+  assert.deepEqual(shown(world), expected([message]));
+  assert.equal(world.unread[TOPIC], 1);
+});
+
+test("only live messages put their authors into the picture", () => {
+  const world = emptyWorld();
+  arrive(world, kept("ben", 1, 20), false);
+  arrive(world, kept("ada", 1, 10));
+  assert.deepEqual(world.messages[TOPIC]?.map(({ via }) => via), [undefined, "cy"]);
+  assert.deepEqual(world.pulse, { via: "cy", author: "ben", count: 1 });
+});
+
+test("of a history that is too long the newest messages stay", () => {
+  for (const length of [KEPT_MESSAGES - 1, KEPT_MESSAGES, KEPT_MESSAGES + 1]) {
+    const [world, said] = [emptyWorld(), Array.from({ length }, (_, seq) => kept("ada", seq, seq))];
+    for (const message of said.toReversed()) arrive(world, message);
+    assert.deepEqual(shown(world), expected(said.slice(-KEPT_MESSAGES)));
+    assert.equal(world.unread[TOPIC], Math.min(length, KEPT_MESSAGES));
+  }
+});
+
+test("the plugin has a permission for every method that the page calls", () => {
+  const permissions = readFileSync("../tauri-plugin-kukuri/permissions/default.toml", "utf8");
+  const methods = readFileSync("src/live.ts", "utf8").match(/(?<=call\()"[\w.]+"/g) ?? [];
+  assert.ok(methods.some((method) => method === '"topic.history"'));
+  assert.deepEqual(methods.filter((method) => !permissions.includes(method)), []);
+});
