@@ -60,7 +60,7 @@ class Chat:
                 self._show_message(event)
         elif self._as_json:
             print_json(event)
-        elif event["type"] == "topic.invalid" and event["reason"] == "unsigned":
+        elif self._has_history and event["type"] == "topic.invalid" and event["reason"] == "unsigned":
             self.say(UNSIGNED, style="yellow")
         elif event["type"] in ("topic.neighbor_up", "topic.neighbor_down"):
             sign = "+" if event["type"].endswith("up") else "-"
