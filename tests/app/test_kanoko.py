@@ -2,13 +2,14 @@
 
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from app.kanoko import goes, invoke, private_dht, screen, sidecar_of, window
+from app.kanoko import SIDECAR, goes, invoke, private_dht, screen, sidecar_of, window
 from app.webdriver import Window
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -71,14 +72,11 @@ def test_a_newcomer_reads_what_was_said_before_also_after_a_restart(
         script = "return Array.from(document.querySelectorAll('.message p'), (line) => line.innerText)"
         one.wait("history", lambda: one.run(script) == said)
 
-    with window(display, tmp_path / "ada", network) as ada:
-        join(ada)
-        with window(display, tmp_path / "ben", network) as ben:
-            join(ben)
-            ada.wait_for("Linked to 1 person", "header.topic")
-            for author, reader, text in zip((ada, ben, ada), (ben, ada, ben), said, strict=True):
-                say(author, text)
-                reader.wait_for(text, ".messages")
+    chat, env, pipe = [SIDECAR, "chat", TOPIC, "--history"], os.environ | network, subprocess.PIPE
+    with subprocess.Popen(chat, stdin=pipe, stdout=pipe, text=True, env=env) as keeper:
+        assert keeper.stdout is not None
+        ticket = next(line for line in keeper.stdout if "--peer" in line).split()[-1]
+        subprocess.run([*chat, "--peer", ticket], input="\n".join(said), text=True, env=env, check=True)
         with window(display, tmp_path / "cy", network) as cy:
             # The page saves nothing, so after the restart only the sidecar can know the messages.
             cy.run("Storage.prototype.setItem = () => {}")
