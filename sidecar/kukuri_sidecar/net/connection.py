@@ -1,4 +1,4 @@
-"""An authenticated connection as its user sees it, and the interface of such a user."""
+"""The API of an authenticated QUIC connection, and the callbacks through which it reports events."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class ConnectionUser(Protocol):
-    """The owner of a connection.
+    """Receives the events of a connection.
 
     Called synchronously on the event loop; must not block and must not raise.
     """
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Handle stream data, in order; call ``connection.consume`` once it is really consumed."""
+        """Receive stream data in order; call ``connection.consume`` to return its flow control credit."""
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
         """Handle a reset of the peer's sending side. Discard unread data: its credit is already returned."""
@@ -30,10 +30,10 @@ class ConnectionUser(Protocol):
         """Handle STOP_SENDING of the peer; further sends on the stream are dropped."""
 
     def progressed(self, connection: Connection) -> None:
-        """Handle acknowledgements: ``backlog`` may be smaller now."""
+        """React to the peer acknowledging stream data, which may have reduced ``connection.backlog()``."""
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Handle the end of the connection; called exactly once, last."""
+        """React to the connection closing. This is called exactly once, and no callback follows it."""
 
 
 class Driver(Protocol):
@@ -46,11 +46,11 @@ class Driver(Protocol):
         """Return the addresses that can be reached, without duplicates."""
 
     def relay_url(self, address: tuple[str, int]) -> str | None:
-        """Return the relay that a virtual address leads through."""
+        """Return the URL of the relay that a placeholder address stands for, or None for a real address."""
 
 
 class Connection:
-    """An authenticated connection; live until its user's ``closed`` is called."""
+    """An authenticated QUIC connection, which reports its events to ``user`` until it closes."""
 
     __slots__ = ("_core", "_endpoint", "user")
 
@@ -61,7 +61,7 @@ class Connection:
 
     @property
     def peer(self) -> EndpointId:
-        """The proven id of the peer."""
+        """The peer's endpoint id, as authenticated by the TLS handshake."""
         return cast("EndpointId", self._core.peer)
 
     @property
@@ -91,7 +91,7 @@ class Connection:
 
     @property
     def announced(self) -> tuple[SocketAddr, ...]:
-        """The addresses that an iroh node that we dialled has named as its own; unverified."""
+        """The unverified addresses that the peer has advertised, if it is an iroh node that we dialled."""
         return self._core.announced
 
     @property
@@ -101,18 +101,18 @@ class Connection:
 
     @property
     def address(self) -> SocketAddr | None:
-        """The peer's present address without a link-local scope; None behind a relay."""
+        """The peer's current address without an IPv6 scope id, or None if the connection is relayed."""
         host, port = address = self._core.address
         return None if is_relayed(address) else SocketAddr(host.partition("%")[0], port)
 
     @property
     def path(self) -> Literal["direct", "relay"]:
-        """How datagrams travel at present."""
+        """Whether packets currently travel directly or through a relay."""
         return "relay" if is_relayed(self._core.address) else "direct"
 
     @property
     def heard_at(self) -> float:
-        """When the peer was last heard, on the loop's clock."""
+        """When a packet last arrived from the peer, on the event loop's clock."""
         return self._core.heard_at
 
     @property
@@ -137,14 +137,15 @@ class Connection:
     def send(self, stream_id: int, data: bytes, *, end: bool = False) -> None:
         """Queue data, which is sent at the end of this event loop iteration.
 
-        Dropped and counted when the stream or connection has ended. Raises LimitReached above
-        ``limits.max_stream_backlog_bytes``; callers should check ``backlog`` long before.
+        If the stream or connection has ended, the data is dropped and the drop is counted. Raises
+        LimitReached above ``limits.max_stream_backlog_bytes``, so callers should watch ``backlog`` and stop
+        well below that.
         """
         self._core.send(stream_id, data, is_end=end)
         self._endpoint.wake()
 
     def backlog(self, stream_id: int | None = None) -> int:
-        """Return the bytes accepted and not yet acknowledged; of all streams with None."""
+        """Return the unsent and unacknowledged bytes of a stream, or of all streams if none is given."""
         return self._core.backlog(stream_id)
 
     def acked(self, stream_id: int) -> int:
@@ -159,21 +160,22 @@ class Connection:
     def acknowledge_late(self) -> None:
         """Delay ACKs of single packets so that they can travel with data; the peer has to do the same.
 
-        This saves both sides half of the packets when messages are few. A lost packet is sent again later.
+        This halves the number of packets when traffic is light, at the cost of slower retransmission after a
+        loss.
         """
         self._core.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Make the peer acknowledge at once what is sent next."""
+        """Make the peer acknowledge our next data immediately instead of delaying its ACK."""
         self._core.hasten_ack()
 
     def consume(self, stream_id: int, count: int) -> None:
-        """Give the credit of ``count`` received bytes back to the peer."""
+        """Return ``count`` bytes of flow control credit to the peer."""
         self._core.consume(stream_id, count)
         self._endpoint.wake()
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
-        """Ask the peer to stop (STOP_SENDING); later data is dropped, and its credit returned by itself."""
+        """Send STOP_SENDING. Later data is dropped, and its flow control credit is returned automatically."""
         self._core.stop_receiving(stream_id, code)
         self._endpoint.wake()
 
@@ -183,10 +185,10 @@ class Connection:
         self._endpoint.wake()
 
     def try_addresses(self, addresses: Iterable[SocketAddr], *, is_mutual: bool = False) -> None:
-        """Move to the first address where the peer answers; only the side that dialled moves.
+        """Probe the addresses and, if we are the client, migrate to the first at which the peer answers.
 
-        ``is_mutual``: the peer tries our addresses at the same time, and the dialled side sends pings to open
-        its NAT.
+        Set ``is_mutual`` for hole punching, where both sides probe at once. The server side then also sends
+        pings, to open its NAT.
         """
         if self.is_iroh:
             self.probe(addresses)
@@ -195,7 +197,7 @@ class Connection:
             self._endpoint.wake()
 
     def probe(self, addresses: Iterable[SocketAddr], *, own: Sequence[SocketAddr] = ()) -> None:
-        """Like ``try_addresses``, for an iroh node that we dialled; it is asked to probe ``own`` too."""
+        """Probe the ``addresses`` of an iroh node that we dialled, and ask it to probe ours, ``own``."""
         if not self.is_closed:
             self._core.probe(self._endpoint.usable(addresses), anyio.current_time(), own=own)
             self._endpoint.wake()

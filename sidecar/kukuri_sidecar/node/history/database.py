@@ -28,11 +28,12 @@ class HistoryDatabase:
         self._profile = profile
         self._name = name
         self._path = profile.path / name
-        # The rows that the file holds; None after a failed write, which makes the next one write all rows.
+        # A copy of the rows on disk, so that a save writes only changes. It is None after a failed write,
+        # which forces a full rewrite.
         self._saved: dict[bytes, bytes] | None = {}
 
     def load(self) -> dict[bytes, bytes]:
-        """Return the saved rows. A file that cannot be read is set aside."""
+        """Return the saved rows. An unreadable file is renamed and treated as empty."""
         try:
             if not self._path.exists():
                 return {}
@@ -71,7 +72,8 @@ class HistoryDatabase:
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         if not self._path.exists():
-            self._profile.write(self._name, b"")  # SQLite would create the file readable by other users.
+            # Create the file ourselves, because SQLite would make it readable by other users.
+            self._profile.write(self._name, b"")
         if not stat.S_ISREG(self._path.lstat().st_mode):
             raise sqlite3.DatabaseError("not a regular file")
         with closing(sqlite3.connect(self._path, timeout=0.5)) as database, database:
@@ -89,7 +91,7 @@ def _checksum(position: bytes, envelope: bytes) -> bytes:
 
 
 def _checked(position: object, envelope: object, checksum: object) -> tuple[bytes, bytes]:
-    """Detect a damaged row, which SQLite does not; neighbours would ban us for sending it."""
+    """Verify a row's checksum: SQLite misses corrupt data, and peers would ban us for sending it."""
     if (
         isinstance(position, bytes)
         and isinstance(envelope, bytes)
@@ -100,5 +102,5 @@ def _checked(position: object, envelope: object, checksum: object) -> tuple[byte
 
 
 def _cause(exc: Exception) -> str:
-    """Name the error without its text, which may quote a path or a message."""
+    """Return the error's name for logging; its text could leak a path or message content."""
     return getattr(exc, "sqlite_errorname", type(exc).__name__)

@@ -53,7 +53,7 @@ class History(Service):
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
 
     def adopt(self, predecessor: History) -> None:
-        """Take over the messages of the node before an identity rotation; they may be in memory only."""
+        """Inherit the previous service's messages after an identity rotation, as they may not be on disk."""
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -72,12 +72,12 @@ class History(Service):
                 )
 
     async def stop(self, deadline: float) -> None:
-        """Save a final time."""
+        """Write any unsaved history to disk before shutdown."""
         if self._databases:
             await self._save()
 
     async def join(self, request: JoinRequest, limits: HistoryLimits | None) -> Joined:
-        """Like ``Topics.join``, but also turn the history on or change its limits; None changes neither.
+        """Join a topic and, if ``limits`` is given, enable its history with these limits.
 
         Raises ModeMismatch if a topic with history would not be signed.
         """
@@ -126,12 +126,12 @@ class History(Service):
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Handle a peer's offer of a topic's history."""
+        """Schedule a history request to a peer that says it keeps this topic's history."""
         if history := self._open.get(topic_id):
             history.receive(peer, None)
 
     def received(self, peer: EndpointId, body: bytes) -> None:
-        """Handle a frame of a peer's history stream."""
+        """Decode a history frame and pass it to its topic; penalize the peer if it is invalid."""
         from kukuri_sidecar.wire.history import decode_history
 
         try:

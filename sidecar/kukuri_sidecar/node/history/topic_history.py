@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_hist
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 POLL_S = 0.005  # Interval between attempts to send while a transfer is under way.
-STALLED_POLL_S = 0.25  # The interval grows to this while the neighbours accept nothing.
+STALLED_POLL_S = 0.25  # The polling interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
 
 
@@ -48,7 +48,7 @@ class TopicHistory:
         return self.archive.limits
 
     def close(self) -> None:
-        """Cancel the timer."""
+        """Cancel the timer that drives history transfers and message expiry."""
         self._context.timer_queue.cancel(self)
 
     def trim(self) -> None:
@@ -59,7 +59,7 @@ class TopicHistory:
             self._changed(self._topic_id)
 
     def record(self, content: bytes) -> bool:
-        """Keep a verified live message; return False if it was seen before."""
+        """Store a verified message that was just published or received; return False for a duplicate."""
         envelope = parse_envelope(content)
         if envelope is None or len(content) > self._largest_bytes:
             return True
@@ -67,17 +67,17 @@ class TopicHistory:
         return self.archive.add(position_of(envelope), content, self._context.wall_ms())
 
     def neighbor_up(self, peer: EndpointId) -> None:
-        """Start the exchange with a neighbour, or start it over."""
+        """Start or restart exchanging history with a neighbour."""
         self._exchange.neighbor_up(peer, anyio.current_time())
         self._wake()
 
     def neighbor_down(self, peer: EndpointId) -> None:
-        """End the exchange with a neighbour."""
+        """Stop exchanging history with a peer that is no longer a neighbour."""
         self._exchange.neighbor_down(peer)
         self._wake()
 
     def receive(self, peer: EndpointId, message: HistoryRequest | HistoryPage | None) -> None:
-        """Handle a request, a page or (None) an offer. Raises DecodeError if the peer lied."""
+        """Handle a history request, page or offer (passed as None). Raises DecodeError for a bad page."""
         if not self._topics.knows(self._topic_id, peer):
             return
         now = anyio.current_time()

@@ -13,16 +13,17 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
-MAX_PEERS = 1024  # as many as are saved for the next run
+MAX_PEERS = 1024  # The address book holds this many peers, which is also how many are saved to disk.
 # Keeps a source of false addresses from crowding the other sources out of a dial.
 MAX_ADDRESSES_PER_ORIGIN = 8
 MAX_ORIGINS = 10  # Sources stored per peer; ``peer.list`` cannot report more.
 MAX_RELAYS_PER_ORIGIN = 2  # Keeps a source of false relays from crowding the other sources out of a dial.
-# Sources set by the host application; peers from other sources must not evict their peers.
+# These address sources come from the host application, so their peers are evicted last.
 HOST_ORIGINS = ("bootstrap", "ticket")
-# Above this many peers known only from third parties or inbound connections, they evict each other.
+# Peers known only from third parties or inbound connections are evicted first while there are more than this
+# many of them.
 MAX_STRANGERS = 256
-UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # origins that are no discovery sources
+UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # Peers from these sources do not count as discovered.
 
 
 @dataclass
@@ -30,8 +31,8 @@ class _Entry:
     by_origin: dict[str, tuple[HostPort, ...]] = field(default_factory=dict)
     # Maps each source to the relay URLs that it reported.
     relays: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    proven: HostPort | None = None  # address of the last authenticated connection
-    proven_ms: int = 0  # Unix time of that connection
+    proven: HostPort | None = None  # The peer's last authenticated connection used this address.
+    proven_ms: int = 0  # Unix time at which the ``proven`` address was last confirmed.
 
     @property
     def is_from_host(self) -> bool:
@@ -46,16 +47,18 @@ class _Entry:
 class AddressBook:
     """Addresses of at most ``MAX_PEERS`` peers; the least recently mentioned one is forgotten first.
 
-    Peers that the host named are forgotten last: they are the way back into a swarm, and no other source
-    repeats them. Peers known only by hearsay or from their own dial go first when there are many, since
-    anyone can create them.
+    Peers that the host application supplied are evicted last, because we need them to rejoin a swarm and may
+    never learn them again. Peers known only from third parties or inbound connections are cheap to fake, so
+    they are evicted first when there are many.
     """
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _Entry] = {}
-        # The peers whose entry ``is_stranger``, least recently mentioned first.
+        # Ordered set of the peers known only from third parties or inbound connections, least recently
+        # updated first.
         self._strangers: dict[EndpointId, None] = {}
-        self.discovered = 0  # peers that a discovery source named; a forgotten one counts again
+        # Counts the peers that discovery found; a peer that is evicted and found again counts twice.
+        self.discovered = 0
 
     def learn(
         self,
@@ -64,7 +67,7 @@ class AddressBook:
         origin: str,
         relay_urls: Iterable[str] = (),
     ) -> None:
-        """Replace what ``origin`` says about the peer; empty lists only record the origin.
+        """Replace the peer's addresses and relays from the source ``origin``; an empty list replaces nothing.
 
         Addresses that cannot be dialled, such as multicast ones, are left out.
         """
@@ -97,7 +100,7 @@ class AddressBook:
         ]
 
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
-        """Return every known address, the proven one first, without duplicates."""
+        """Return the peer's distinct addresses, starting with that of its last authenticated connection."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return ()
@@ -112,7 +115,7 @@ class AddressBook:
         return distinct_relays(url for urls in entry.relays.values() for url in urls) if entry else ()
 
     def is_vouched_for(self, endpoint_id: EndpointId, host: HostPort) -> bool:
-        """Return whether the address was proven or named by the host; dials of others are rate limited."""
+        """Return whether the address is trusted: it last worked for the peer, or the application gave it."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return False

@@ -20,8 +20,9 @@ from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.ticket import encode_ticket
 
 ANSWER_S = 1.0  # The peer is admitted if the host application has not decided within this time.
-CROWDED = 0.75  # share of the pool in use above which a proof of work is required
-MAX_KEPT = 256  # events buffered per waiting connection; its data is bounded by flow control
+CROWDED = 0.75  # Inbound peers need a proof of work once this fraction of ``max_peers`` is connected.
+# A connection that awaits admission may buffer this many events; flow control bounds their bytes.
+MAX_KEPT = 256
 
 Enter = Callable[[Connection], ConnectionUser]
 
@@ -47,9 +48,10 @@ class PeerAdmission:
         self._tasks = tasks
 
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:
-        """Return the user of an unknown peer's inbound connection, or None to refuse it.
+        """Return the event handler for an unknown peer's inbound connection, or None to refuse it.
 
-        While the host is asked, the user is a ``Visitor``; ``enter`` is called once the peer is admitted.
+        While the host application decides, a ``Visitor`` buffers the events. ``enter`` is called once the
+        peer is admitted.
         """
         if self._bits and self._taken() >= self._crowded and proof_bits(connection.peer) < self._bits:
             return None
@@ -74,7 +76,7 @@ class PeerAdmission:
 
 
 class Visitor:
-    """Temporary user of a connection while the host decides; buffers what the peer sends."""
+    """Buffers a connection's events while the host application decides whether to admit the peer."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -100,7 +102,7 @@ class Visitor:
         self._keep(lambda user: user.stream_data(connection, stream_id, data, end))
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Buffer the event."""
+        """Buffer the stream reset until the peer is admitted."""
         self._keep(lambda user: user.stream_reset(connection, stream_id, code))
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:

@@ -31,7 +31,7 @@ class BootstrapDialer(Service):
         task_status.started()
 
     def configure(self, config: Config) -> None:
-        """Dial the peers that are new in the list."""
+        """Dial the bootstrap peers that the new configuration has added."""
         before, self._dialled = self._dialled, bootstrap_peers(config)
         for hint in self._dialled:
             if hint not in before:

@@ -20,11 +20,15 @@ from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, Dia
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-HEAD_START_S = 0.25  # time for the known addresses to answer before a search starts
+HEAD_START_S = 0.25  # Known addresses get this long to answer before we search for more.
 HANDSHAKE_S = 1.0  # The address search is delayed by this much more if a known address has answered.
-MAX_PLACES = 32  # Addresses per dial: 8 from each of 4 sources, so 3 false sources leave room for a true one.
-RELAY_PATIENCE_S = 0.25  # how long only the preferred kind of path is tried, direct or relay
-FAIR_CHANCE_S = 2.0  # an address that joined less than this before a timeout is dialled again
+# A dial tries at most this many addresses. Each source supplies up to 8, so three lying sources cannot crowd
+# out an honest fourth.
+MAX_PLACES = 32
+# The preferred kind of path (direct or relay) gets this head start over the other kind.
+RELAY_PATIENCE_S = 0.25
+# If a dial times out less than this long after an address was added, that address is retried.
+FAIR_CHANCE_S = 2.0
 
 Search = Callable[[], Awaitable[dict[str, str]]]
 """Searches all sources for the peer; returns the error kind of each source that failed."""
@@ -53,14 +57,14 @@ class Dial:
         self._rate_limit = rate_limit
         self._prefers_relays = prefers_relays
         self._tasks: TaskGroup | None = None
-        self._sources = 0  # running tasks that may still add an address
+        self._sources = 0  # Counts the running tasks that may still add an address to this dial.
         self._errors: dict[str, str] = {}  # Maps each address source that failed to its error kind.
-        self._has_refused = False  # whether the rate limit rejected an address
+        self._has_refused = False  # True once the dial rate limit has rejected an address.
         self._known: dict[SocketAddr, None] = {}
         self._waiting: list[SocketAddr] = []  # These addresses are queued for the next QUIC dial.
         # Maps each address of the current QUIC dial to the time it was added.
         self._joined: dict[SocketAddr, float] = {}
-        self._idle = anyio.Event()  # set when no address is left to dial
+        self._idle = anyio.Event()  # This event is set once every address known so far has been tried.
         self._news = anyio.Event()
 
     async def run(
@@ -74,7 +78,7 @@ class Dial:
         timeout_s: float,
         is_here: Callable[[], bool],
     ) -> Connection | None:
-        """Dial the places, which are pairs of an address and whether it is exempt from the rate limit.
+        """Dial all ``places``, given as (address, whether it is exempt from the rate limit).
 
         Returns None if the peer has dialled us meanwhile. ``search`` starts when no address answers soon.
         ``timeout_s`` applies to each address. Raises NoAddresses and every error of ``QuicEndpoint.dial``.
@@ -123,7 +127,7 @@ class Dial:
                 self._offer_in_turn(address, is_wanted=self._prefers_relays)
 
     def _offer_in_turn(self, address: SocketAddr, *, is_wanted: bool) -> None:
-        """Dial the address at once if its kind of path is preferred, else after a pause."""
+        """Dial the address, after a short delay if a preferred kind of path (direct or relay) goes first."""
         if is_wanted or not self._known or self._tasks is None:
             self._offer([address])
         elif address not in self._known:

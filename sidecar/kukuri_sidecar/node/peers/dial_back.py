@@ -1,7 +1,8 @@
 """Dials back a plain iroh node that reached us through a relay.
 
-Such a node leaves a relay only by opening a second path, which we do not offer. But it sends on its newest
-connection, and one that we dialled we can move to a direct path (``hole_puncher``).
+An iroh node needs QUIC multipath to leave a relay, which we do not offer. So we open a second connection: the
+node always sends on its newest connection, and as the client we can migrate that connection to a direct path
+(see ``hole_puncher``).
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 
 # The delay lets the peer's gossip layer register the connection it dialled before ours arrives.
 FIRST_PAUSE_S = 0.25
-LONGEST_PAUSE_S = 300.0  # the pause doubles after every attempt
+LONGEST_PAUSE_S = 300.0  # The delay between dial-back attempts doubles up to this limit.
 
 
 class DialBack:
@@ -36,7 +37,7 @@ class DialBack:
             self._plan(connection, FIRST_PAUSE_S)
 
     def lost(self, connection: Connection) -> None:
-        """Forget a closed connection."""
+        """Cancel the pending dial-back for a connection that has closed."""
         self._timer_queue.cancel((self, connection))
 
     def _plan(self, connection: Connection, pause_s: float) -> None:

@@ -10,12 +10,12 @@ from collections import OrderedDict
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-HANDSHAKES_PER_MINUTE = 10  # handshakes with one IP address that only third parties named
-MAX_KNOCKED = 512  # IP addresses with a token bucket; the least recently used one is evicted
+HANDSHAKES_PER_MINUTE = 10  # This limit applies to each IP address that only third parties reported.
+MAX_KNOCKED = 512  # At most this many IP addresses have a token bucket; the least recently used is evicted.
 
 
 class DialRateLimit:
-    """One token bucket per IP address. Loopback has none: many nodes on one machine harm no other host."""
+    """Keeps a token bucket per IP address. Loopback is exempt, as dialling it cannot flood another host."""
 
     def __init__(self) -> None:
         self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()

@@ -1,6 +1,6 @@
 """Scheduling of all dials: one per peer, few in parallel, with a growing backoff after failures.
 
-``node.peers.dial`` has the single dial.
+A single dial is implemented in ``node.peers.dial``.
 """
 
 from __future__ import annotations
@@ -29,14 +29,16 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
-HEALTHY_DIAL_S = 1.0  # time for a running dial to succeed: three round trips on a bad link
+# ``reach`` waits this long, three round trips on a bad link, for a dial that is already running.
+HEALTHY_DIAL_S = 1.0
 # Timeout for dialling an address without a peer id; short, as most public DHT entries are stale.
 MEET_TIMEOUT_S = 3.0
-REPLACE_MARGIN_S = 0.5  # the two sides see a connection established one or two round trips apart
+# Extra delay before redialling a peer, because the two sides finish a handshake one or two round trips apart.
+REPLACE_MARGIN_S = 0.5
 
 
 class DialScheduler:
-    """Runs all dials. ``established`` gets each connection, and the origin of its address if that is new."""
+    """Runs all dials. It calls ``established`` with each connection and, for a new address, its source."""
 
     def __init__(
         self,
@@ -126,15 +128,16 @@ class DialScheduler:
     def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Handle an inbound connection of a peer that we may be dialling.
 
-        Callers that wait for the dial continue. The dial is cancelled if its connection would lose the
-        tie-break of ``topics.links``, but not if the peer may have accepted it already: a Rust node then
-        sends on that connection, and closing it would end our gossip neighbourhood.
+        Callers that wait for our dial are woken. Our dial is cancelled if it would lose the simultaneous-dial
+        tie-break (``topics.links``), unless the peer has already responded to it. A Rust node may then be
+        sending on our connection, and would drop us as a gossip neighbour if we closed it.
         """
         if peer.dial is None:
             return
         peer.dial.done.set()
         is_answered = self.endpoint is not None and self.endpoint.is_answered(endpoint_id)
-        if endpoint_id < self._own_id and not is_answered:  # the connection that the lower id dialled wins
+        # After simultaneous dials, both sides use the connection dialled by the lower endpoint id.
+        if endpoint_id < self._own_id and not is_answered:
             peer.dial.scope.cancel()
 
     def network_changed(self, *, lost_address: bool) -> None:
@@ -215,7 +218,8 @@ class DialScheduler:
         try:
             with dial.scope:
                 connection = await self._try_to_dial(endpoint_id, peer, dial, is_here)
-                if connection and dial.is_given_up:  # it was established just before the cancellation
+                # The handshake may have finished just before the dial was cancelled.
+                if connection and dial.is_given_up:
                     connection.close(0, "dial cancelled")
         except SidecarError as exc:
             failure = self.explain(exc).to_keep()
@@ -225,7 +229,8 @@ class DialScheduler:
         if peer.connections:  # the peer may have dialled us meanwhile
             peer.failures = 0
             return
-        if failure is None:  # cancelled, or the connection has closed already
+        # Either the dial was cancelled, or it succeeded and the connection has already closed.
+        if failure is None:
             if dial.scope.cancelled_caught:
                 self._announce(endpoint_id, PeerState.DISCONNECTED, LossKind.LOCAL)
             drop_forgotten(self._records, endpoint_id, peer)
@@ -258,7 +263,8 @@ class DialScheduler:
                 relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
                 raise NoAddresses("nothing dialable is known for this peer", source_errors={})
-            if not peer.connections:  # else the dial is for another path to a connected peer
+            # Redialling a connected peer needs neither a free pool slot nor a state event.
+            if not peer.connections:
                 self._eviction.make()
                 self._announce(endpoint_id, PeerState.CONNECTING, None)
             return await dial.run(

@@ -1,4 +1,4 @@
-"""Eviction policy of a full connection pool: never a peer that we dialled or the application chose."""
+"""Chooses which peer a full pool evicts, sparing peers that we dialled or the application chose."""
 
 from __future__ import annotations
 
@@ -13,36 +13,37 @@ from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# While fewer connected peers than this are ``is_chosen``, our dials may evict peers that topics use.
+# This many pool slots are reserved for peers that we dialled or the application chose. To fill them, we may
+# evict even inbound peers that are gossip neighbours.
 RESERVED_SLOTS = 8
-RESERVED_SLOT_DIVISOR = 5  # in a small pool only one place in five is reserved
+RESERVED_SLOT_DIVISOR = 5  # At most a fifth of the pool's slots are reserved, which matters in small pools.
 GRACE_S = 30.0  # A new peer is safe from eviction for this long, unless we need a reserved slot.
 CROWDED_S = 10.0  # how often a full pool evicts a peer that no topic uses
 
 
 @dataclass(frozen=True, slots=True)
 class EvictionCandidate:
-    """A connected peer. ``is_chosen``: we dialled it, or the host wants it or has pinned it."""
+    """A connected peer. ``is_chosen`` is True if we dialled it or the application requested or pinned it."""
 
     endpoint_id: EndpointId
     is_chosen: bool
     topics: int
     since: float
-    weight: int = 0  # set by the application
-    score: float = 0.0  # our rating of its behaviour
+    weight: int = 0  # The application sets this bias; peers with a lower weight are evicted first.
+    score: float = 0.0  # This is our own rating of the peer's behaviour.
 
 
 def choose_eviction(
     guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool
 ) -> EndpointId | None:
-    """Return the peer to disconnect, None when all may stay. Chosen peers always stay.
+    """Return the peer to evict, or None if all are protected. Peers with ``is_chosen`` are never evicted.
 
-    A peer that no topic uses may be evicted after ``GRACE_S``. One that topics use may be evicted only
-    ``for_us``, that is for a dial of our own, while chosen peers hold fewer than the reserved places. The
-    grace period does not count then, or many simultaneous inbound peers could keep us from dialling anyone.
+    Normally only a peer that no topic uses may be evicted, and only after ``GRACE_S``. Both conditions are
+    waived if we need room for our own dial (``for_us``) and the reserved slots are not yet filled. Otherwise
+    a burst of inbound peers could keep us from dialling anyone.
 
-    Evicted first is the lowest sum of weight and negative score, then the fewest topics, the lowest score,
-    the newest.
+    The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
+    lowest score, then the newest connection.
     """
     ours = sum(guest.is_chosen for guest in guests)
     is_our_place = for_us and ours < min(RESERVED_SLOTS, max_peers // RESERVED_SLOT_DIVISOR)
@@ -88,7 +89,7 @@ class EvictionPolicy:
             self._expel(endpoint_id)
 
     def entered(self) -> None:
-        """Record that another peer is connected."""
+        """Wake the eviction task if a newly connected peer has filled the pool."""
         if self.taken >= self._config.max_peers:
             self._crowded.set()
 
@@ -113,7 +114,7 @@ class EvictionPolicy:
             self._crowded = anyio.Event()
 
     def _displace(self, *, for_us: bool) -> bool:
-        """Disconnect one peer if one may be evicted; return whether there was one."""
+        """Disconnect the least valuable evictable peer; return False if no peer may be evicted."""
         guests = [self._guest(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections]
         leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
         if leaving:

@@ -1,4 +1,4 @@
-"""Asks connected sidecars for their clock and process, to detect wrong clocks and copied identities.
+"""Asks connected sidecars for their time and instance id, to detect clock skew and copied identities.
 
 Requests go out when a connection is established and on demand, never periodically. Nothing is sent to plain
 iroh nodes, or while ``gossip.announce_capabilities`` is off.
@@ -48,12 +48,14 @@ class _HelloExchange:
     number: int = 0
     asked_at: float = -inf
     attempts: int = 0  # How often the current request was sent; 0 once it is answered.
-    instance: int | None = None  # The random number of the peer's process; None until it has answered.
+    # A random id that identifies the peer's process; None until the peer has answered.
+    instance: int | None = None
     alive_at: float = -inf  # When the last answered request was sent; the peer was still running then.
     # The peer's Unix time minus our monotonic time, so that setting our own clock does not invalidate it.
     offset_s: float = 0.0
     is_copy: bool = False  # True once we have seen a second process with the peer's id.
-    claim: CopyStatus = CopyStatus.NONE  # What the peer last said about copies of our own identity.
+    # The peer's latest report on whether it sees a second process using our endpoint id.
+    claim: CopyStatus = CopyStatus.NONE
 
     def is_pending(self, now: float) -> bool:
         return self.attempts > 0 and now <= self.asked_at + ANSWER_TIMEOUT_S
@@ -78,7 +80,7 @@ class Hellos:
         self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
 
     def established(self, connection: Connection) -> None:
-        """Send a request on the new connection, and on the peer's older ones, which may lead to a copy."""
+        """Send a hello request on all of the peer's connections, to detect two processes sharing its id."""
         if not connection.is_iroh:
             exchanges = self._exchanges.setdefault(connection.peer, {})
             exchanges[connection] = _HelloExchange(connection, anyio.current_time())
@@ -86,7 +88,7 @@ class Hellos:
                 self._ask(exchange)
 
     def lost(self, connection: Connection) -> None:
-        """Forget a closed connection."""
+        """Drop the hello state and the retry timer of a closed connection."""
         exchanges = self._exchanges.get(connection.peer, {})
         if exchange := exchanges.pop(connection, None):
             self._context.timer_queue.cancel(exchange)
@@ -113,7 +115,7 @@ class Hellos:
             self._answered(exchange, message, now)
 
     def refresh(self, peer: EndpointId) -> None:
-        """Ask a peer for its clock again, because it may have been set since the last answer."""
+        """Request the peer's time again, because its clock may have been adjusted since its last answer."""
         now = anyio.current_time()
         for one in self._exchanges.get(peer, {}).values():
             if one.instance is not None and not one.is_pending(now) and now >= one.asked_at + FRESH_S:
@@ -141,7 +143,7 @@ class Hellos:
         return None
 
     def ahead_s(self) -> tuple[float, ...]:
-        """Return how far our clock is ahead of each known clock of a peer."""
+        """Return, for each peer whose time we know, how many seconds our clock is ahead of that peer's."""
         ours_ms, clocks = self._context.wall_ms(), map(self.clock_ms, self._exchanges)
         return tuple((ours_ms - theirs_ms) / 1000 for theirs_ms in clocks if theirs_ms is not None)
 
@@ -181,7 +183,8 @@ class Hellos:
         status = self._copy_status(exchange, now)
         answer = HelloAnswer(request.number, status, self._instance, self._context.wall_ms())
         exchange.connection.send_note(encode_hello(answer))
-        # A peer ignores our requests until it has admitted us, which can take longer than all attempts.
+        # Ask again: the peer may have ignored all our requests while it was still deciding whether to admit
+        # us.
         if exchange.instance is None and exchange.attempts == ATTEMPTS and exchange.number == 1:
             self._ask(exchange)
 
@@ -195,7 +198,9 @@ class Hellos:
                 if not one.is_copy:
                     one.is_copy = True
                     self._report(peer, None)
-                    self._ask(one)  # The request tells the copy, and is repeated if it gets lost.
+                    # Tell this process that its id is duplicated. We use a request because requests are
+                    # retransmitted.
+                    self._ask(one)
 
     def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:
         if exchange.is_copy:

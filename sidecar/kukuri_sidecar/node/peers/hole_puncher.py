@@ -1,9 +1,9 @@
 """Hole punching: two peers that share only a relay exchange addresses and ping each other simultaneously.
 
-Sidecars do so by notes (``proto.quic.punching``), plain iroh nodes by frames (``proto.quic.migration``).
-Only the side that dialled can migrate a connection (RFC 9000 section 9), so only that side starts. Nothing is
-sent, and no address disclosed, unless ``relay.mode`` is ``fallback`` and ``gossip.announce_capabilities`` is
-on.
+Sidecars exchange addresses in QUIC datagrams (``proto.quic.punching``), and plain iroh nodes in QUIC frames
+(``proto.quic.migration``). The side that dialled starts, because only it can migrate the connection (RFC 9000
+section 9). Nothing is sent, and no address disclosed, unless ``relay.mode`` is ``fallback`` and
+``gossip.announce_capabilities`` is on.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ class HolePuncher:
         self._rate_limit = rate_limit
         self._timer_queue = timer_queue
         self._punchings: dict[Connection, Punching] = {}
-        self._mirrors: dict[Connection, None] = {}  # peers that were asked for our address, each once
+        # We have already asked for our observed address on these connections, and do not ask twice.
+        self._mirrors: dict[Connection, None] = {}
         # Maps each peer that answered to the address that it observes for us.
         self._seen: dict[EndpointId, SocketAddr] = {}
         self.configure(config)
@@ -87,7 +88,7 @@ class HolePuncher:
         self._begin_anew()
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Handle a QUIC datagram with a peer's addresses; a false one costs a few pings at most."""
+        """Handle a hole punching datagram. False addresses in it can only make us send a few pings."""
         if not self.is_on or connection.is_iroh:
             return
         try:
@@ -141,7 +142,7 @@ class HolePuncher:
         return tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
 
     def _allowed(self, named: Iterable[SocketAddr], now: float) -> tuple[SocketAddr, ...]:
-        """Return the addresses that may be pinged: rate limited, and no private ones of foreign networks."""
+        """Return the addresses to ping, omitting rate-limited IPs and private IPs outside our networks."""
         addresses = worth_a_dial(named, self.own_addresses())
         hosts = {
             host: self._rate_limit.may(host, now) for host in dict.fromkeys(one.host for one in addresses)
@@ -151,7 +152,7 @@ class HolePuncher:
     # --- our own address as peers see it ------------------------------------------------------------------
 
     def _look_in_mirrors(self) -> None:
-        """Ask peers on public addresses for our observed address, if unknown; iroh nodes do not answer."""
+        """If our public address is unknown, ask public peers which address they see (only sidecars reply)."""
         if self._seen or any(map(_is_global, self.own_addresses())):
             return
         others = (one for one in self.connections() if one not in self._mirrors)

@@ -52,7 +52,7 @@ def describe(
     topics: tuple[TopicId, ...],
     instants: Instants,
 ) -> PeerStatus:
-    """Return the peer's row. ``origins``: sources that named it; ``topics``: where it is our neighbour."""
+    """Build a ``peer.list`` entry, with the peer's address sources and the topics where it is a neighbour."""
     connection = peer.connections[-1] if peer.connections else None
     state: PeerState | Literal["blocked"]
     if standing.is_refused:

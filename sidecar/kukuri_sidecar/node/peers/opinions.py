@@ -9,7 +9,7 @@ from msgspec import Struct
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_BLOCKED = 1024  # limit of the gossip core (``GossipConfig.max_blocked``)
+MAX_BLOCKED = 1024  # Matches the gossip core's limit on blocked peers, ``GossipConfig.max_blocked``.
 MAX_PINNED = 64  # Matches ``GossipConfig.max_pinned``, and exceeds the default of ``max_peers``.
 MAX_OPINIONS = 2048  # Limit on peers with any setting: blocked, pinned or weighted.
 
@@ -17,7 +17,8 @@ MAX_OPINIONS = 2048  # Limit on peers with any setting: blocked, pinned or weigh
 class Opinion(Struct, frozen=True):
     """The application's settings for a peer.
 
-    ``blocked``: no connection. ``pinned``: never evicted. ``weight``: -100 to 100, added to its score.
+    A ``blocked`` peer may not connect, and a ``pinned`` peer is never evicted. ``weight`` (-100 to 100) is
+    added to the peer's score.
     """
 
     blocked: bool = False
@@ -29,9 +30,9 @@ NEUTRAL = Opinion()
 
 
 class Opinions:
-    """Settings for at most ``MAX_OPINIONS`` peers, without neutral ones.
+    """Stores the settings of up to ``MAX_OPINIONS`` peers; default settings are not stored.
 
-    None is evicted to make room, because a block has to last.
+    Entries are never evicted to make room, because that could unblock a peer.
     """
 
     def __init__(self) -> None:

@@ -17,16 +17,18 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId
 
-LOOK_S, LOOK_MOST_S = 2.5, 30.0  # shortest and longest pause between two attempts for a peer
-# The margin is needed because the two sides see a connection established at different times.
+# Minimum and maximum backoff between attempts to find a better path to a peer.
+LOOK_S, LOOK_MOST_S = 2.5, 30.0
+# A replacement dial waits this long so that neither side treats it as a simultaneous dial. The extra 0.5 s
+# allows for the two sides finishing the handshake at different times.
 REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5
-REPLACE_MOST_S = 300.0  # longest pause between two dials of a peer that reached us through a relay
+REPLACE_MOST_S = 300.0  # Maximum backoff between direct dials to a peer that reached us through a relay.
 # After this much silence a keep-alive has gone unanswered, so other paths to the peer are tried.
 SILENT_S = 7.0
 
 
 class PathUpgrades:
-    """Looks for better paths while connections live; idle as long as no connected peer has a relay."""
+    """Probes for better paths for open connections; it is idle unless a connected peer has a relay."""
 
     def __init__(
         self,
@@ -61,7 +63,7 @@ class PathUpgrades:
                 self.look(endpoint_id, peer, at_once=True)
 
     def established(self, connection: Connection) -> None:
-        """Watch a new connection if its peer has relays."""
+        """Start the periodic search for a better path if the peer is reachable through a relay."""
         if self._book.relays(connection.peer) or connection.path == "relay":
             self._has_relayed.set()
         if connection.path == "relay" and not connection.inbound:
@@ -79,9 +81,9 @@ class PathUpgrades:
             await anyio.sleep(LOOK_S)
 
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
-        """Try paths of the preferred kind, or of the other kind when the current path is silent.
+        """Switch between relay and direct path if the current path is not preferred or has gone silent.
 
-        The pause between attempts grows; ``at_once`` skips it.
+        Attempts back off while the current path still works; ``at_once`` resets the backoff.
         """
         mode, connection, now = self._config.relay.mode, peer.connections[-1], anyio.current_time()
         if mode in ("disabled", "only") or self.endpoint is None:
@@ -111,9 +113,9 @@ class PathUpgrades:
             connection.try_addresses(address for address in relays if address)
 
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
-        """Dial the known addresses of a peer that reached us through a relay, if no holes are punched.
+        """Dial a peer directly if it reached us through a relay and does not take part in hole punching.
 
-        The dial starts so late that neither side takes it for a simultaneous one (``node.topics.links``).
+        The dial is delayed so that neither side treats it as a simultaneous dial (``node.topics.links``).
         """
         is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
         if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:

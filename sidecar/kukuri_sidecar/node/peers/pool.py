@@ -46,9 +46,10 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# Extra connections per peer. Simultaneous dials leave one or two; more mean a faulty peer.
+# A peer may have this many extra connections. Simultaneous dials leave one or two, so more indicate a faulty
+# peer.
 MAX_SPARE_CONNECTIONS = 3
-HEALTHY_AFTER_S = 60.0  # a connection that lived this long resets the backoff
+HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
 
 
 _log = logging.getLogger(__name__)
@@ -119,7 +120,8 @@ class PeerPool(Service):
     ) -> None:
         """Register the service that uses the connections; call this before ``run``.
 
-        ``user_for`` returns the user of a new connection, ``unreachable`` is told of failed dials.
+        ``user_for`` returns the event handler for a new connection. ``unreachable`` is called when a dial
+        fails.
         """
         self._user_for, self._dials.unreachable = user_for, unreachable
         self._topics_of = self._eviction.topics_of = topics_of
@@ -132,8 +134,9 @@ class PeerPool(Service):
     ) -> None:
         """Let dials use services that are built after the pool; call this before ``run``.
 
-        ``finder`` finds peers by id. ``own_addresses`` shows which private addresses of others are in our
-        networks. ``explain`` replaces the error of a failed dial by its cause.
+        ``finder`` looks up a peer's addresses by its id. ``own_addresses`` returns our addresses, to check
+        whether a peer's private address is in one of our networks. ``explain`` maps the error of a failed
+        dial to its underlying cause.
         """
         self._searches.finder = finder
         if own_addresses:
@@ -180,10 +183,10 @@ class PeerPool(Service):
         return peer.connections[-1] if peer and peer.connections else None
 
     def want(self, endpoint_id: EndpointId, *, for_host: bool = False) -> bool:
-        """Start a dial unless one runs or the peer is in its backoff; return whether an outcome will follow.
+        """Dial the peer if necessary; return whether it is now connected or being dialled.
 
-        The outcome is a call of ``user_for`` or ``unreachable``, never before this method has returned.
-        Refused peers are not dialled.
+        Blocked, banned and backed-off peers are not dialled. A dial reports its result through the
+        ``user_for`` or ``unreachable`` callback, never before this method has returned.
         """
         if self.reputation.refuses(endpoint_id):
             return False
@@ -229,7 +232,7 @@ class PeerPool(Service):
             peer.dial.scope.cancel()
 
     def retry_at(self, endpoint_id: EndpointId) -> float:
-        """Return the monotonic time before which ``want`` refuses; -inf when it would dial at once."""
+        """Return the monotonic time at which the peer's dial backoff ends, or -inf if it has none."""
         peer = self._peers.get(endpoint_id)
         return peer.retry_at if peer else -inf
 
@@ -241,7 +244,7 @@ class PeerPool(Service):
     def recognise(self, endpoint_id: EndpointId, capabilities: Capability) -> None:
         """Store a sidecar's capabilities; they are unverified when another peer passed them on."""
         peer = self._peers.get(endpoint_id)
-        if peer:  # unknown peers get no record
+        if peer:  # Capabilities alone do not justify creating a record for an unknown peer.
             peer.capabilities = capabilities
 
     def is_sidecar(self, endpoint_id: EndpointId) -> bool:
@@ -256,7 +259,7 @@ class PeerPool(Service):
     def learn(self, hint: PeerHint, origin: str) -> bool:
         """Store addresses and relays of a peer; return whether one of them was unknown.
 
-        New ones reset the peer's backoff and join a running dial.
+        A new address or relay resets the peer's backoff and is added to any dial in progress.
         """
         if hint.endpoint_id == self.own_id:
             return False
@@ -279,7 +282,7 @@ class PeerPool(Service):
         return bool(fresh or fresh_relays)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Keep the connections alive, dial peers that cannot follow us, and look for better paths."""
+        """Recover from a network change: ping all peers, redial if we lost an address, and probe paths."""
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
             self._dials.network_changed(lost_address=NetworkChange.INTERFACE_LOST in change)
             self._punches.network_changed()
@@ -305,7 +308,8 @@ class PeerPool(Service):
         peer.is_for_host = True
         if not peer.connections:
             if peer.dial is None:
-                peer.search_at = -inf  # a request of the host skips the pause between searches
+                # An explicit connect request bypasses the backoff between address lookups.
+                peer.search_at = -inf
             dial = peer.dial or self._dials.start(endpoint_id, peer)
             with anyio.move_on_after(timeout_s) as waiting:
                 await dial.done.wait()
@@ -329,7 +333,7 @@ class PeerPool(Service):
         return self.peer_at(address) or await self._dials.meet(address)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
-        """Dial a peer at its known addresses, beside other dials, so that an error is about these addresses.
+        """Dial only the peer's known addresses, in a separate dial, so that any error refers to them.
 
         Raises PeerBlocked, DnsFailure, NoAddresses if none is known, and the errors of ``QuicEndpoint.dial``.
         """
@@ -416,7 +420,10 @@ class PeerPool(Service):
         return self._eviction.taken
 
     def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:
-        """Return how many of the peers were dialled or have dialled us, and how many are connected."""
+        """Count the peers in ``wanted`` as (tried, connected).
+
+        A peer counts as tried if it is connected, is being dialled, or its last dial failed.
+        """
         records = [peer for one in wanted if (peer := self._peers.get(one))]
         tried = sum(bool(peer.connections or peer.dial or peer.last_error) for peer in records)
         return tried, sum(bool(peer.connections) for peer in records)
@@ -448,7 +455,7 @@ class PeerPool(Service):
     # --- connection events -----------------------------------------------------------------------------
 
     def accepted(self, connection: Connection) -> ConnectionUser | None:
-        """Return the user of an authenticated inbound connection; None refuses it."""
+        """Return the event handler for an authenticated inbound connection, or None to refuse it."""
         if connection.peer == self.own_id or self.reputation.refuses(connection.peer):
             return None
         peer = self._peers.get(connection.peer)
@@ -464,7 +471,8 @@ class PeerPool(Service):
         if endpoint_id == self.own_id:
             connection.close(0, "our own address")
             return _Ended()
-        if self.reputation.refuses(endpoint_id):  # an address dialled without an id may be a refused peer's
+        # When we dial by address alone, we learn only now whether the peer is blocked or banned.
+        if self.reputation.refuses(endpoint_id):
             connection.close(0, "disconnected by the application")
             return _Ended()
         peer = record_of(self._peers, endpoint_id)
@@ -497,7 +505,7 @@ class PeerPool(Service):
         return self._user_for(connection)
 
     def lost(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Record that a connection closed; its user calls this exactly once."""
+        """Remove a closed connection from the pool; its event handler calls this exactly once."""
         self._punches.end(connection)
         self._dial_back.lost(connection)
         self.hellos.lost(connection)
@@ -526,7 +534,7 @@ class PeerPool(Service):
         self._tell_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Handle a QUIC datagram of a peer."""
+        """Pass a received QUIC datagram to the hole punching and hello protocols."""
         self._punches.noted(connection, data)
         self.hellos.noted(connection, data)
 
@@ -551,7 +559,7 @@ class PeerPool(Service):
 
 
 class _Ended:
-    """User of a connection that is already closed, because it led to ourselves or to a refused peer."""
+    """Ignores the events of a connection that we closed because it led to ourselves or a refused peer."""
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None: ...
 

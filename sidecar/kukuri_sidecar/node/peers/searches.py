@@ -17,9 +17,7 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 
 SEARCH_TIMEOUT_S = 15.0  # a lookup in the public DHT takes 2 to 8 s
-SEARCH_PAUSE_MIN_S = (
-    0.5  # pause after a failed search: each search tells about 30 DHT nodes which peer we look for
-)
+SEARCH_PAUSE_MIN_S = 0.5  # Searches back off, because each reveals to about 30 DHT nodes which peer we want.
 SEARCH_PAUSE_MAX_S = 300.0  # Upper limit of the backoff between failed searches.
 
 
@@ -37,7 +35,7 @@ class Finder(Protocol):
 
 
 class PeerSearches:
-    """Runs the searches, ever more rarely for a peer that is never found; results go to ``learn``."""
+    """Looks up peers' addresses, with a backoff per peer, and passes the results to ``learn``."""
 
     def __init__(self, *, config: Config, rng: Rng, learn: Callable[[PeerHint, str], bool]) -> None:
         self.finder: Finder | None = None

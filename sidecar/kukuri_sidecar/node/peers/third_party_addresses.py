@@ -9,15 +9,18 @@ from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-HEARSAY = ("gossip",)  # origins in which anyone can lie; signed records are filtered by their providers
+# Addresses from these sources are unsigned and are filtered here. Discovery providers filter their signed
+# records themselves.
+HEARSAY = ("gossip",)
 
 
 def worth_learning(
     hint: PeerHint, origin: str, own_addresses: Iterable[SocketAddr] | None, own_relays: Collection[str]
 ) -> tuple[Iterable[HostPort | SocketAddr], tuple[str, ...]]:
-    """Return the hosts and relays to store; those that the host itself named are kept unfiltered.
+    """Return the addresses and relays of ``hint`` to store; hints from the application are not filtered.
 
-    ``own_addresses`` show which private addresses are in our networks; None: unknown, so all are kept.
+    ``own_addresses`` is used to drop private addresses outside our networks. If it is None, all addresses are
+    kept.
     """
     hosts: Iterable[HostPort | SocketAddr] = hint.hosts
     relays = hint.relay_urls

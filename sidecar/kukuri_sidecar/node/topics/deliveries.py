@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# (Topic, author, session): each such triple has its own sequence numbers.
+# The key (topic, author, session) identifies one series of sequence numbers.
 _Author = tuple[str, str | None, int | None]
 
 INVALID_EVENT_EVERY = 100  # ``topic.invalid`` reports the first and every 100th invalid message
@@ -116,7 +116,7 @@ class Deliveries:
             self._tell(event)
 
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
-        """Report a verified message of a neighbour's history, unless it came live while history was off."""
+        """Deliver a verified history message, unless gossip delivered it while history was off."""
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)
         if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):
@@ -138,7 +138,7 @@ class Deliveries:
             author_time_ms=envelope.ts_ms,
         )
         self._tell(event)
-        # The author's live messages need not wait for this message or for earlier ones.
+        # Release live messages that were buffered waiting for this sequence number or an earlier one.
         self._emit_joined(self._order.skip((event.topic_id, event.author, envelope.session), envelope.seq))
 
     def _tell(self, message: TopicMessageEvent) -> None:

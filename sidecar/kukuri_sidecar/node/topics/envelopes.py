@@ -114,7 +114,7 @@ class Envelopes:
         )
 
     def may_have_opened(self, topic_id: TopicId, envelope: Envelope) -> bool:
-        """Return whether ``open`` has accepted this message; True also if it is behind the replay window."""
+        """Return whether ``open`` has accepted this message, or the message is too old for us to tell."""
         return not self._windows.is_fresh((topic_id, envelope.author, envelope.session), envelope.seq)
 
     def _flaw(

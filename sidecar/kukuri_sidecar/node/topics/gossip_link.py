@@ -60,7 +60,7 @@ class LinkOwner(Protocol):
         """Call ``link.return_credit`` after ``wait_s``, because the peer exceeds its rate."""
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel an earlier ``hold_credit``."""
+        """Cancel the ``return_credit`` call that ``hold_credit`` scheduled."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
         """Handle payloads that we were to forward but dropped from the link's send queue."""
@@ -76,7 +76,7 @@ class LinkOwner(Protocol):
         """
 
     def link_progressed(self, link: GossipLink) -> None:
-        """Handle new acknowledgements."""
+        """React to the peer acknowledging stream data, which may have shrunk the link's send backlog."""
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
         """Handle the end of the connection; called exactly once."""
@@ -135,7 +135,7 @@ class GossipLink:
         # True once we have ended our streams; the connection is closed when the peer acknowledges that.
         self.is_finishing = False
         self.slow_since: float | None = None
-        self.heard_at = anyio.current_time()  # when data last arrived
+        self.heard_at = anyio.current_time()  # Monotonic time at which stream data last arrived.
         # True while the peer exceeds its rate limit; its frames are then buffered in ``_early``.
         self.is_too_fast = False
         self._early: deque[_Portion] = deque()
@@ -153,7 +153,8 @@ class GossipLink:
         self.held = HeldPayloads(bandwidth.counters)
         self._bandwidth = bandwidth
         self._window = SendWindow()
-        # (Stream id, end offset) of the write whose time to acknowledgement ``_window`` is measuring.
+        # The send window times one write at a time until it is acknowledged. This is that write's (stream id,
+        # end offset).
         self._watched: tuple[int, int] | None = None
         self._readers: dict[int, FrameReader] = {}
         # Ids of the streams on which the peer sent a Disconnect.
@@ -307,7 +308,7 @@ class GossipLink:
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
     def _write(self, topic_id: TopicId, batch: _FrameBatch) -> tuple[_Outgoing, int] | None:
-        """Write a batch; return the stream and the number of bytes, None when the batch was dropped."""
+        """Write a batch and return (stream, bytes written), or None if the batch had to be dropped."""
         data = b"".join(batch.frames)
         outgoing = self._outgoing.get(topic_id)
         try:
@@ -437,7 +438,7 @@ class GossipLink:
                 return
 
     def progressed(self, connection: Connection) -> None:
-        """Handle new acknowledgements: update the send window and receipts, then send waiting payloads."""
+        """On a QUIC acknowledgement, update the send window and receipts, then send waiting payloads."""
         if self._watched is not None:
             stream_id, offset = self._watched
             # QUIC may no longer track a stream that ended long ago. So while the window is closed, an empty

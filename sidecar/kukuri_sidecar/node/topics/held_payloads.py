@@ -59,7 +59,7 @@ class HeldPayloads:
         return sum(map(len, chain(self._own.values(), self._passing.values())))
 
     def add(self, payload: HeldPayload) -> None:
-        """Add a payload."""
+        """Append a payload to its topic's queue."""
         queues = self._own if payload.passed_on is None else self._passing
         queues.setdefault(payload.topic_id, deque()).append(payload)
         self.size += len(payload.frame)
@@ -90,7 +90,7 @@ class HeldPayloads:
         return before - self.size
 
     def is_late(self, now: float) -> bool:
-        """Return whether one of our own payloads has waited too long."""
+        """Return whether a payload that we published has waited for ``LATE_S`` or longer."""
         return any(now >= queue[0].since + LATE_S for queue in self._own.values())
 
     def topics(self) -> list[TopicId]:

@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # The header of the history stream has this value in place of a topic id.
 HISTORY_STREAM = TopicId(b"kukuri-sidecar/history/1".ljust(32, b"\0"))
 HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 64
-FRAMES_PER_S = 100.0  # This is a tenth of what a peer accepts by default.
+FRAMES_PER_S = 100.0  # History uses at most a tenth of the frame rate that a peer accepts by default.
 BUSY_BYTES = 32 * 1024  # History pauses while a connection has this many unacknowledged bytes.
 
 
@@ -53,7 +53,7 @@ class HistoryStreams:
         return not self._bandwidth.up_wait_s(now) and rate.take(now)
 
     def offer(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Tell a sidecar that we keep the topic's history; other programs are told nothing."""
+        """Tell the peer that we keep the topic's history, but only if the peer is a sidecar."""
         if self._may_offer(peer):
             self._write(peer, topic_id, control_body(OURS | Capability.HISTORY))
 

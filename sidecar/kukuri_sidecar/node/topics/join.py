@@ -52,7 +52,8 @@ class JoinSupervisor:
         self._asked: OrderedSet[EndpointId] = OrderedSet()
         self._failures = 0
         self._is_trying = False
-        self._until = -inf  # end of the current attempt or pause; the first attempt is due at once
+        # The current join attempt or backoff ends at this time; -inf makes the first attempt due at once.
+        self._until = -inf
         self._news_at = inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()

@@ -1,7 +1,7 @@
 """Detects broken connections that look alive, and peers that stopped reading.
 
-It closes them and sends the peer another Join: the peer itself is alive, and a new connection repairs the
-link.
+Such connections are closed. If the connection was broken, the peer is then sent a new Join, which opens a
+fresh connection.
 """
 
 from __future__ import annotations
@@ -16,28 +16,29 @@ from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MUTE_TIMEOUT_S = 2.0  # time for a peer that has ended all its streams to open another one
+MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
 ANSWER_S = 5.0  # Timeout of a probe; with SILENCE_S it adds up to the 15 s of the QUIC dead-peer timeout.
-AGAIN_S = 0.5  # pause before the new Join: the peer must have noticed that we closed the connection
+# After closing a connection we wait this long to rejoin, so that the peer sees the close first.
+AGAIN_S = 0.5
 SLOW_TIMEOUT_S = 30.0  # a peer that reads nothing for so long is disconnected
 
 
 class Neighborhood(Protocol):
-    """What the watch needs of the swarm."""
+    """The operations of the swarm that ``LinkWatch`` calls."""
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
 
     def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Send a neighbour a message that every node answers."""
+        """Send a neighbour a liveness probe: a gossip message that every implementation answers."""
 
     def join_again(self, peer: EndpointId, topics: list[TopicId]) -> None:
         """Send the peer a Join for each of ``topics`` that we have not left."""
 
 
 class LinkWatch:
-    """Timers for the links of one node; a closed link has none."""
+    """Runs the timers that detect silent, half-broken and slow gossip connections."""
 
     def __init__(self, links: Links, timer_queue: TimerQueue, swarm: Neighborhood) -> None:
         self._links = links
@@ -45,9 +46,10 @@ class LinkWatch:
         self._swarm = swarm
 
     def quiet(self, link: GossipLink) -> None:
-        """Close a link whose peer has ended its streams, if it is a spare or the peer opens no other stream.
+        """Close the link if the peer has no open stream on it after ``MUTE_TIMEOUT_S``.
 
-        A Rust node sends on the newest connection, but never ends its streams on the old one.
+        A superseded link is closed as soon as it is idle, even with open streams, because a Rust node never
+        ends its streams on an old connection.
         """
 
         def judge(now: float) -> None:
@@ -59,7 +61,7 @@ class LinkWatch:
                 return
             if self._links.is_spare(link):
                 link.connection.close(0, "superseded")
-            # If a spare link exists, the peer is sending on it and no reconnect is needed.
+            # Reconnect only if the peer has no second connection on which it could be sending.
             elif not self._links.spares(link.peer):
                 self._start_over(link.peer, "send half lost")
 
@@ -95,7 +97,7 @@ class LinkWatch:
         self._timer_queue.set(("silence", peer), since + SILENCE_S, ask)
 
     def slow(self, link: GossipLink, since: float) -> None:
-        """Close the link unless the peer, which has read nothing since ``since``, continues in time."""
+        """Close the link if its send backlog stays over the limit for ``SLOW_TIMEOUT_S`` after ``since``."""
 
         def judge(now: float) -> None:
             if link.slow_since is None:

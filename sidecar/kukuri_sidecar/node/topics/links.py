@@ -18,7 +18,8 @@ class Links:
     def __init__(self, own_id: EndpointId) -> None:
         self._own_id = own_id
         self._written: dict[EndpointId, GossipLink] = {}
-        self._spares: dict[EndpointId, list[GossipLink]] = {}  # oldest first
+        # Maps each peer to its receive-only links, oldest first.
+        self._spares: dict[EndpointId, list[GossipLink]] = {}
 
     @property
     def peers(self) -> tuple[EndpointId, ...]:
@@ -35,7 +36,7 @@ class Links:
         return self._written.get(peer)
 
     def spares(self, peer: EndpointId) -> tuple[GossipLink, ...]:
-        """Return the links that are only read."""
+        """Return the peer's spare links, on which we still receive but no longer send."""
         return tuple(self._spares.get(peer, ()))
 
     def of(self, peer: EndpointId) -> tuple[GossipLink, ...]:
@@ -44,11 +45,11 @@ class Links:
         return (*([written] if written else ()), *self.spares(peer))
 
     def is_spare(self, link: GossipLink) -> bool:
-        """Return whether the link is only read."""
+        """Return whether the link is a spare, on which we still receive but no longer send."""
         return link in self._spares.get(link.peer, ())
 
     def is_outdated(self, link: GossipLink) -> bool:
-        """Return whether a spare is so much older than the sending link that its peer no longer uses it."""
+        """Return whether the link is receive-only and the peer, too, has moved on to a newer connection."""
         written = self._written.get(link.peer)
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
@@ -64,7 +65,7 @@ class Links:
         return loser
 
     def remove(self, link: GossipLink) -> bool:
-        """Remove a closed link; return whether it was used for sending. The newest spare replaces it then."""
+        """Remove a link and return whether we were sending on it; if so, the newest open spare takes over."""
         spares = self._spares.get(link.peer, [])
         if link in spares:
             spares.remove(link)

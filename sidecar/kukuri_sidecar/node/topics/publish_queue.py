@@ -48,7 +48,8 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
 class Receipt:
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
-    A neighbour counts in ``refused_by`` instead of ``acked_by`` if its clock makes it reject ``signed_ms``.
+    A neighbour counts in ``refused_by`` instead of ``acked_by`` if, by its clock, the message's timestamp
+    ``signed_ms`` is too old or too far in the future.
     """
 
     on_change: Callable[[Receipt], None]

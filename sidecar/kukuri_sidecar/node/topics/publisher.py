@@ -105,12 +105,13 @@ class Publisher:
         self._check_rate(is_signed or is_repeat, now)
         # Nothing may fail from here on: receivers would see a gap if a sequence number was not sent.
         content = payload
-        # A queued repeat is signed by ``send_queue``, because an envelope could expire while it waits.
+        # A duplicate payload is signed to give it a new message id. If it must be queued, ``send_queue``
+        # signs it later, so that its timestamp does not expire in the queue.
         if is_signed or (is_repeat and topic.join.neighbors):
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
             name = message_id(content)
         if topic.join.neighbors:
-            if confirm:  # The limit on receipts was checked above, before the queue was sent.
+            if confirm:  # ``promised`` skips the limit on open receipts, which was already checked above.
                 self._receipts.open(topic.topic_id, name, signed_at_ms(topic.mode, content), promised=True)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
             return Published(name, "accepted", len(takers))
@@ -124,7 +125,8 @@ class Publisher:
     def send_queue(self, topic: JoinedTopic, now: float) -> None:
         """Send the messages that waited for a first neighbour.
 
-        ``topic.published`` names each by the id that ``publish`` returned, even if it is signed here.
+        The ``topic.published`` event uses the id that ``publish`` returned, even if signing the message here
+        changes its id on the wire.
         """
         if not topic.queue:
             return
@@ -172,7 +174,7 @@ class Publisher:
 
 
 def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
-    """Return what the host can do about a repeated payload that we cannot sign; None if we can sign it."""
+    """Return advice for the error message if a duplicate payload cannot be signed, otherwise None."""
     if topic.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"
     if len(payload) > topic.max_signed_bytes:

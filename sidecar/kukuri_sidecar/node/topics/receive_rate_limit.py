@@ -1,4 +1,4 @@
-"""Receive rate limit of one peer: above it, flow control credit returns later, which slows the peer down."""
+"""Limits a peer's send rate by delaying its flow control credit when it sends too fast."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class ReceiveRateLimit:
         self._held: dict[int, int] = {}
 
     def limit(self, messages_per_s: float, bytes_per_s: float) -> None:
-        """Apply changed rates."""
+        """Set new message and byte rate limits, starting with full token buckets."""
         self.portion = math.ceil(PORTION * messages_per_s)
         self._messages = TokenBucket(SLACK * messages_per_s, 2 * messages_per_s)
         self._bytes = TokenBucket(bytes_per_s, bytes_per_s)

@@ -1,4 +1,4 @@
-"""What the topic service knows of a topic's history, which ``node.history`` implements."""
+"""The interface through which topics record their history; ``node.history`` implements it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Protocol
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Larger messages are delivered live only, because one of them would fill most of a link's send buffer.
+# Larger messages are not stored in the history, because sending one would fill most of a link's send buffer.
 MAX_KEPT_ENVELOPE_BYTES = 256 * 1024
 
 
@@ -19,10 +19,10 @@ class Recorder(Protocol):
         """The application's limits, which are saved with the topic."""
 
     def record(self, content: bytes) -> bool:
-        """Keep a verified live message; return False if it was seen before."""
+        """Store a verified message that was just published or received; return False for a duplicate."""
 
     def neighbor_up(self, peer: EndpointId) -> None:
-        """Handle a new neighbour, or a new connection to a neighbour."""
+        """Start exchanging history with a new neighbour, or restart after it has reconnected."""
 
     def neighbor_down(self, peer: EndpointId) -> None:
-        """Handle the loss of a neighbour."""
+        """Stop exchanging history with a peer that is no longer a neighbour."""

@@ -20,7 +20,7 @@ class SendTurns:
         self._links: dict[GossipLink, None] = {}
 
     def wait(self, link: GossipLink) -> None:
-        """Let the link send in its turn, as soon as the cap allows."""
+        """Queue the link to send in round-robin order once the upload cap allows."""
         if not self._links:
             now = anyio.current_time()
             wait_s = max(LEAST_TURN_S, self._bandwidth.up_wait_s(now))

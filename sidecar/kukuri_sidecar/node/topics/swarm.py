@@ -1,6 +1,7 @@
 """Driver of the gossip core: feeds it received frames, sends its frames, opens and closes connections for it.
 
-It knows nothing of hosts, payload formats or join policy; its owner is told of neighbours and deliveries.
+Payload formats and join policy are left to the ``SwarmOwner``, which is notified of neighbour changes and
+received messages.
 """
 
 from __future__ import annotations
@@ -83,12 +84,16 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-FINISH_TIMEOUT_S = 5.0  # iroh-gossip waits as long for the acknowledgement of its last streams
-# A peer floods above this multiple of its allowed rate; throttling alone lets it reach 1.25 times the rate.
+# Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
+FINISH_TIMEOUT_S = 5.0
+# A peer counts as flooding above this multiple of its rate limit. The value must be below 1.25, the multiple
+# at which throttling caps the peer.
 FLOOD = 1.1
-# This long above the rate limit counts as one second of flooding, as credit is returned once a second.
+# Flooding is measured over intervals of this length. It is just under a second because a throttled peer gets
+# flow control credit once a second.
 HASTE_S = 0.9
-MAX_NODES_PER_MESSAGE = 16  # iroh-gossip sends 8 in a Shuffle
+# Further peers listed in a membership message are ignored; iroh-gossip lists 8 in a Shuffle.
+MAX_NODES_PER_MESSAGE = 16
 
 
 class SwarmOwner(Protocol):
@@ -110,7 +115,7 @@ class SwarmOwner(Protocol):
         """Handle a new connection to the peer."""
 
     def restart_history(self, peer: EndpointId) -> None:
-        """Handle a peer that has a new connection, or has turned out to be a sidecar."""
+        """Restart the history exchange with a peer that has reconnected or has turned out to be a sidecar."""
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Handle a failed dial."""
@@ -119,7 +124,7 @@ class SwarmOwner(Protocol):
         """Return the frame limit of a joined topic, None for any other topic."""
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return the receipts of a message."""
+        """Return the receipts that track acknowledgements of a message that we published."""
 
 
 @dataclass
@@ -128,11 +133,11 @@ class SwarmCounters:
 
     frames_in: int = 0
     frames_out: int = 0
-    undecodable: int = 0  # frames that are no valid message
-    invalid_ids: int = 0  # ids in membership messages that are no Ed25519 points
-    slowed: int = 0  # times that a peer's flow control credit was held back
-    oversize: int = 0  # forwarded messages that no longer fitted into a frame
-    undelivered: int = 0  # frames dropped because the peer could not be dialled or did not read
+    undecodable: int = 0  # Counts the frames and peer address records that could not be decoded.
+    invalid_ids: int = 0  # Counts the ids in membership messages that are not valid Ed25519 keys.
+    slowed: int = 0  # Counts how often we delayed a peer's flow control credit.
+    oversize: int = 0  # Counts the outgoing messages dropped for exceeding the frame size limit.
+    undelivered: int = 0  # Counts frames dropped because the peer was unreachable or too slow.
 
 
 class Swarm:
@@ -228,7 +233,7 @@ class Swarm:
         return self._links.peers
 
     def passive_view(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
-        """Return the topic's passive view: members reported by others that are no neighbours."""
+        """Return the topic's HyParView passive view: known members that are not our neighbours."""
         view = self._core.view(topic_id)
         return view.passive if view else ()
 
@@ -246,7 +251,7 @@ class Swarm:
         self._let_go(peer, anyio.current_time())
 
     def takes_copies(self, peer: EndpointId) -> bool:
-        """Return whether the peer and we both accept small payloads instead of announcements."""
+        """Return whether small payloads may be sent to the peer in place of IHave announcements."""
         link = self._links.get(peer)
         if link is None or not self._announces:
             return False
@@ -281,7 +286,8 @@ class Swarm:
             spare.finish()
             self._watch.quiet(spare)
         for item in self._waiting.take(connection.peer):
-            self._queue(link, item)  # only a peer without any link has waiting frames
+            # Frames wait only while a peer has no link, so this new link must be the one to send on.
+            self._queue(link, item)
         self._flush(now)
         self._watch.probe_when_silent(link.peer, now)
         self._owner.linked(connection.peer)
@@ -302,7 +308,9 @@ class Swarm:
         if self._owner.max_message_bytes(topic_id) is None:
             if topic_id == HISTORY_STREAM:
                 self.history.receive(link.peer, bodies)
-            return  # not joined: ignored as by iroh-gossip; the stream stays usable for a later join
+            # Like iroh-gossip, ignore frames of topics that we have not joined, but keep the stream open in
+            # case we join later.
+            return
         self.counters.frames_in += len(bodies)
         offers_history = False
         for body in bodies:
@@ -310,7 +318,9 @@ class Swarm:
                 message = self._without_invalid_ids(decode(body))
             except DecodeError as exc:
                 self.counters.undecodable += 1
-                if exc.offset:  # an error at offset 0 is a message type that only newer versions know
+                # An error at offset 0 is not penalized: it means an unknown message type, perhaps from a
+                # newer version.
+                if exc.offset:
                     self._peers.reputation.report(link.peer, Fault.MALFORMED)
                 continue
             if message is None:
@@ -337,7 +347,7 @@ class Swarm:
         self._pump()
 
     def _blame_for_haste(self, link: GossipLink, frames: int) -> None:
-        """Report a second of flooding if the peer's own frames, without forwarded ones, exceed its rate."""
+        """Penalize the peer about once a second while it floods us; forwarded payloads do not count."""
         now, haste = anyio.current_time(), link.haste
         if now >= haste.since + 2 * HASTE_S:  # the peer was within its rate meanwhile
             haste = link.haste = Haste(now)
@@ -351,18 +361,18 @@ class Swarm:
                 self._peers.reputation.report(link.peer, Fault.FLOOD)
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Slow down a peer that exceeds its rate."""
+        """Throttle a peer that exceeds its rate by delaying the return of its flow control credit."""
         self.counters.slowed += 1
         self._timer_queue.set(
             ("credit", link), anyio.current_time() + min(wait_s, PORTION_S), link.return_credit
         )
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel the return of credit to a closed connection."""
+        """Cancel the timer that would return withheld flow control credit to the peer."""
         self._timer_queue.cancel(("credit", link))
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Let the core announce dropped payloads: a peer that lacks one can request it from any neighbour."""
+        """Have the gossip core send IHaves for dropped payloads, so that the peer can still request them."""
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
@@ -382,7 +392,7 @@ class Swarm:
         return [topic_id for topic_id in self._core.topics() if peer in self._core.neighbors(topic_id)]
 
     def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Send a Shuffle that ends at the peer: every node answers it."""
+        """Probe the peer with a Shuffle of TTL 0, which every implementation answers rather than forwards."""
         self._send(Send((peer,), topic_id, Shuffle(self._peers.own_id, (), 0)))
         self._flush(anyio.current_time())
 
@@ -399,7 +409,7 @@ class Swarm:
             link.connection.close(0, CLOSE_GOODBYE)
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """Remove the link; if it was used for sending, tell the core: unacknowledged frames are lost."""
+        """Remove a closed link. If we were sending on it, frames may be lost, so report a disconnect."""
         self._progress.set()
         self._peers.lost(link.connection, reason)
         self.counters.undelivered += link.dropped + len(link.held)
@@ -436,7 +446,7 @@ class Swarm:
         self._arm(core.deadline())
 
     def _arm(self, deadline: float) -> None:
-        """Set the timer of the core's next deadline; a slightly earlier one may stay, as it does no harm."""
+        """Set the timer to ``deadline``, unless it is already due at most ``SLACK_S`` before that."""
         if not self._armed <= deadline <= self._armed + SLACK_S:
             self._armed = deadline
             self._timer_queue.set("gossip core", deadline, self._on_core_deadline)
@@ -504,7 +514,7 @@ class Swarm:
         self._dirty[link] = None
 
     def _wait_for(self, peer: EndpointId, item: Frame) -> None:
-        """Queue a frame until the peer is connected; report a peer that cannot be dialled now to the core."""
+        """Dial the peer and queue the frame; if no dial is made, tell the core that the peer disconnected."""
         if item.is_last or not self._peers.want(peer):  # a Disconnect alone is not worth a dial
             self._inbox.append(PeerDisconnected(peer))
             self.counters.undelivered += 1
@@ -561,7 +571,7 @@ class Swarm:
             self._queue(link, Frame(topic_id, hello, is_payload=False, is_last=False))
 
     def _hear_hello(self, link: GossipLink, body: bytes) -> Capability:
-        """Apply and return the capabilities that follow an empty IHave."""
+        """Store and return the peer's capabilities, which sidecars append to an empty IHave message."""
         capabilities = self._recognise(link.peer, decode_with_trailer(body)[1])
         if capabilities is None:
             return Capability(0)

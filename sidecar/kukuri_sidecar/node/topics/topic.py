@@ -24,7 +24,7 @@ class TopicTotals:
     """Counters of all topics for ``metrics.get``; they only grow."""
 
     joins: int = 0
-    delivered: int = 0  # messages reported to the host
+    delivered: int = 0  # Counts the messages delivered to the host application.
     limited: int = 0  # Publish calls that were refused with ``RateLimited``.
     last_received_ms: int | None = None  # Unix time at which the last message was received.
 
@@ -51,14 +51,16 @@ class JoinedTopic:
     messages_out: int = 0
     invalid: int = 0
     has_reported_size: bool = False  # True once ``topic.invalid`` has reported an oversize message.
-    # Expiry time of each message in ``queue`` with scope ``swarm``, to detect a payload that is queued twice.
+    # Maps the id of each queued swarm-wide message to its expiry time, to detect a payload that is queued
+    # twice.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # Receipts of the repeated payloads that were signed when ``queue`` was last sent, by id on the wire.
+    # A queued duplicate payload is signed when it is sent, which changes its message id. This maps the new id
+    # to the message's receipt.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # Earliest and latest author's time of the signed messages that were delivered without a recorder.
+    # The (earliest, latest) timestamp of the signed messages that were delivered while history was off.
     unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property

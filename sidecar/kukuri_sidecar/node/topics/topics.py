@@ -48,7 +48,7 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-CLOSE_GRACE_S = 0.5  # part of the shutdown deadline reserved for sending the close frames
+CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 # Number of recent message hashes kept per topic, which is as many as a tracker record can hold.
 LATEST_MESSAGES = 5
 # While a topic has fewer neighbours than this, each member that rendezvous finds is sent a Join.
@@ -253,7 +253,7 @@ class Topics(Service):
         return topic.mode if topic else None
 
     def record_with(self, topic_id: TopicId, recorder: Recorder) -> None:
-        """Give ``recorder`` the messages and neighbours of a topic that is joined now or will be restored."""
+        """Attach a history recorder to a topic, now or as soon as the topic is joined."""
         self._recorders[topic_id] = recorder
         if topic := self._topics.get(topic_id):
             topic.recorder = recorder
@@ -300,7 +300,7 @@ class Topics(Service):
         return tuple(len(topic.queue) for topic in self._topics.values())
 
     def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
-        """Return what a restart needs to restore the topics: those with ``remember``, or all of them."""
+        """Return the topics to save for a restart: those with ``remember`` set, or all if ``all_of_them``."""
         return [
             RememberedTopic(
                 topic_id=topic.topic_id.hex(),
@@ -343,7 +343,7 @@ class Topics(Service):
         return topic.max_message_bytes if topic else None
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return the receipts of a message that is about to be sent."""
+        """Return the receipts that track acknowledgements of a message that is about to be sent."""
         topic = self._topics.get(topic_id)
         if topic is not None and message_id in topic.repeat_receipts:
             return (topic.repeat_receipts[message_id],)
@@ -412,7 +412,7 @@ class Topics(Service):
                 self._book_attempt(topic)
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Try a peer that rendezvous found; only the gossip protocol shows whether it is a member."""
+        """Add a peer found by rendezvous as a join candidate; it may turn out not to be a topic member."""
         topic = self._topics.get(topic_id)
         if topic is None or peer == self._own_id:
             return

@@ -1,4 +1,4 @@
-"""The verified messages that a member keeps of one topic, sorted by position (see ``position_of``)."""
+"""Stores one topic's verified messages, ordered by position: a key that starts with the timestamp."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ TOMBSTONE = b""  # This replaces the envelope of an evicted message.
 class Archive:
     """Keeps the newest messages within its limits, and recognises messages that it has seen before.
 
-    An evicted message leaves a tombstone until it is ``live_ms`` old, because gossip may deliver it until
-    then. The newest tombstone stays for good: nothing older is kept or requested again.
+    An evicted message leaves a tombstone until the message is ``live_ms`` old, to detect duplicates for as
+    long as gossip may deliver them. The newest tombstone never expires, so that older messages are not stored
+    or requested again.
     """
 
     def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -54,7 +55,8 @@ class Archive:
     def trim(self, wall_ms: int) -> None:
         """Evict the messages and tombstones that exceed the limits."""
         kept, limits, start = self._kept, self.limits, self._window_start(wall_ms)
-        # Messages that we wrote while our clock was ahead would otherwise displace the current ones.
+        # Evict future-dated messages first. They were stored while our clock was ahead, and would otherwise
+        # displace current messages.
         while len(kept) > limits.max_messages and time_of(kept[-1]) > wall_ms + self._live_ms:
             self.size_bytes -= len(self.rows.pop(kept.pop()))
         while kept and (
@@ -63,14 +65,15 @@ class Archive:
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # After our clock was set back, a tombstone in the future would keep all new messages out.
+        # Drop future-dated tombstones, left when our clock is set back: ``add`` would discard every message
+        # older than them.
         while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
             del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
             del self.rows[tombstones.pop(0)]
 
     def floor(self, wall_ms: int) -> bytes:
-        """Return the position after which a message must lie to be kept."""
+        """Return the archive's lower bound: only messages with a greater position (sort key) are wanted."""
         oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
         return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
 
@@ -81,7 +84,10 @@ class Archive:
             yield position, self.rows[position]
 
     def ranges(self) -> tuple[SeqRange, ...]:
-        """Summarise the kept messages. Those beyond ``MAX_RANGES`` are left out, and may be sent again."""
+        """Return the stored messages as (session, first sequence number, last sequence number) ranges.
+
+        The list is cut off at ``MAX_RANGES``, so a neighbour may resend messages from the omitted ranges.
+        """
         ranges: list[SeqRange] = []
         for session, seq in sorted(map(numbering_of, self._kept)):
             if ranges and ranges[-1][0] == session and seq <= ranges[-1][2] + 1:

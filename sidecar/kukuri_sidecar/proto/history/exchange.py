@@ -20,7 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 PAGE_BYTES = 3_500  # Pages are small, so that a live message never waits behind more than three packets.
 REPEAT_S = 1.0  # Minimum interval between two offers, two requests or two answers to the same neighbour.
-REFRESH_S = 300.0  # Each neighbour is asked again at this interval, which repairs what gossip has lost.
+# We request history from each neighbour at this interval, to recover messages that gossip missed.
+REFRESH_S = 300.0
 SILENCE_S = 5.0  # A request may be replaced by a new one when no page has arrived for this long.
 
 
@@ -32,7 +33,8 @@ class _Partner:
     request_at: float = inf
     requested_at: float = -inf
     fetch: Fetch | None = None
-    # The neighbour's open request, and the positions still to send; None until the answer has begun.
+    # ``request`` is the neighbour's request that we are serving. ``unsent`` holds the archive keys of the
+    # messages still to send, and is None until the first page is built.
     request: HistoryRequest | None = None
     unsent: deque[bytes] | None = None
     answered_at: float = -inf
@@ -51,16 +53,16 @@ class HistoryExchange:
     topic_id: TopicId
     archive: Archive
     rng: Rng
-    ahead_ms: int  # An author's time may be this far in the future.
+    ahead_ms: int  # A message's timestamp may be this far ahead of our clock.
     largest_bytes: int = 0  # The size of the largest envelope that we accept.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Start the exchange with a neighbour, or start it over."""
+        """Start or restart exchanging history with a neighbour, beginning with our offer."""
         self.partners[peer] = _Partner(offer_at=now)
 
     def neighbor_down(self, peer: EndpointId) -> None:
-        """End the exchange with a neighbour."""
+        """Stop exchanging history with a peer that is no longer a neighbour."""
         self.partners.pop(peer, None)
 
     def on_offer(self, peer: EndpointId, now: float) -> None:
@@ -69,7 +71,10 @@ class HistoryExchange:
             partner.request_at = min(partner.request_at, max(now, partner.requested_at + REPEAT_S))
 
     def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
-        """Schedule an answer, which replaces an unfinished one. A first request also counts as an offer."""
+        """Start serving ``request`` in place of any earlier request from this neighbour.
+
+        A request shows that the neighbour keeps history, so we also schedule our own request if we have none.
+        """
         if partner := self.partners.get(peer):
             partner.request, partner.unsent = request, None
             if partner.request_at == inf:
@@ -78,11 +83,11 @@ class HistoryExchange:
     def on_page(
         self, peer: EndpointId, page: HistoryPage, now: float, wall_ms: int
     ) -> list[tuple[Envelope, bytes]]:
-        """Store the page's messages and return the new ones. Raises DecodeError if the neighbour lied."""
+        """Store the page's messages and return the new ones. Raises DecodeError if the page is invalid."""
         partner = self.partners.get(peer)
         if partner is None or partner.fetch is None or partner.fetch.request.number != page.number:
             return []
-        # The fetch is detached first, so that a lie ends it.
+        # Clear ``partner.fetch`` first, so that the fetch is abandoned if ``check`` raises.
         fetch, partner.fetch = partner.fetch, None
         fresh = []
         for envelope, content in fetch.check(page, now):
@@ -105,7 +110,7 @@ class HistoryExchange:
         self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
     ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
         """Yield (neighbour, message) for what is due and ``may_send`` allows; None stands for an offer."""
-        # The neighbour that has waited longest is asked first, so that none can keep the turn.
+        # Start with the neighbour to which our request is most overdue, so that no neighbour is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
             if now >= partner.offer_at and may_send(peer):
                 partner.offer_at = inf

@@ -7,11 +7,16 @@ from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelo
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
 
 PATIENCE_S = 1.5  # If an answer takes longer than this, the next neighbour is asked as well.
-SLOW_BYTES_PER_S = 32_768  # Every this many bytes of an answer extend ``PATIENCE_S`` by a second.
+# Each time this many bytes of a response arrive, its deadline is extended by one second.
+SLOW_BYTES_PER_S = 32_768
 
 
 class Fetch:
-    """One open request. It states all its bounds, so a wrong clock never makes a neighbour break them."""
+    """Validates the responses to one history request.
+
+    Responses are checked only against the bounds in the request, so clock skew cannot make an honest
+    neighbour fail validation.
+    """
 
     def __init__(self, request: HistoryRequest, now: float) -> None:
         self.request = request
@@ -22,7 +27,7 @@ class Fetch:
         self._size_bytes = 0
 
     def check(self, page: HistoryPage, now: float) -> list[tuple[Envelope, bytes]]:
-        """Return each envelope of the page with its bytes. Raises DecodeError if the neighbour lied."""
+        """Return (parsed envelope, raw bytes) for each message. Raises DecodeError if any is invalid."""
         checked = [(self._check(content), content) for content in page.contents]
         self.heard_at = now
         earned_s = sum(map(len, page.contents)) / SLOW_BYTES_PER_S

@@ -7,8 +7,9 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 LONGEST_HOURS = 8_760
-MAX_MESSAGES = 10_000  # Each request scans all messages of its topic on the event loop.
-MAX_BYTES = 64 << 20  # The messages of a topic are held in memory.
+# The count is capped because each history request scans all of a topic's messages on the event loop.
+MAX_MESSAGES = 10_000
+MAX_BYTES = 64 << 20  # The size is capped because a topic's whole history is held in memory.
 MAX_TOMBSTONES = 10_000
 
 
