@@ -1,4 +1,4 @@
-"""Bandwidth cap for one direction, computed from ``now`` and byte totals that the caller counts."""
+"""Rate limiter for upload or download bandwidth. The caller supplies the time and a running byte total."""
 
 from __future__ import annotations
 

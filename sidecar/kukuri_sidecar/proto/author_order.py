@@ -92,7 +92,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return ready
 
     def _give_up(self, held: _Held[KeyT, ItemT]) -> list[ItemT]:
-        """Skip the gap before ``held``; return the items that this releases."""
+        """Stop waiting for the missing items before ``held``; return the items that can now be delivered."""
         waiting = self._held.get(held.key, {})
         if waiting.get(held.number) is not held:
             return []  # The item was already delivered.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.core import Rng
 
-MAX_DOUBLINGS = 30  # caps the exponent; the pause reaches ``most_s`` long before
+MAX_DOUBLINGS = 30  # The exponent is capped to avoid overflow; the delay reaches its maximum much earlier.
 
 
 def backoff(failures: int, rng: Rng, *, least_s: float, most_s: float) -> float:

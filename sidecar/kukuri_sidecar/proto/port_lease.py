@@ -13,8 +13,8 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import nat_pmp, pcp
 from kukuri_sidecar.wire.addr import SocketAddr
 
-# Timeouts of the successive tries. RFC 6886 section 3.1 retries for two minutes, but home routers answer in
-# 10 ms.
+# Each value is the timeout of one attempt to reach the router. We give up much sooner than the two minutes of
+# RFC 6886 section 3.1, because home routers answer within 10 ms.
 TRIES_S = (0.25, 0.5, 1.0)
 LEAST_PAUSE_S = 4.0  # the minimum between two renewals (RFC 6887 section 11.2.1)
 # Tolerance for rounding and delay when comparing the router's epoch with our clock (RFC 6886 section 3.6).
@@ -50,12 +50,12 @@ class PortLease:
         return self._due
 
     def begin(self, now: float) -> list[bytes]:
-        """Request the mapping."""
+        """Return the datagrams that ask the router to create the port mapping."""
         self._tries = 0
         return self._ask(now)
 
     def end(self) -> list[bytes]:
-        """Delete the mapping."""
+        """Return the datagrams that ask the router to delete the port mapping, if there is one."""
         if self.external is None:
             return []
         self.external = None
@@ -64,7 +64,10 @@ class PortLease:
         return [nat_pmp.encode_request(self._port, 0, 0)]
 
     def on_deadline(self, now: float) -> list[bytes]:
-        """Renew or retry. Raises LeaseEnded if the mapping expires before the router answers."""
+        """Return the datagrams that renew the mapping or repeat an unanswered request.
+
+        Raises LeaseEnded if all attempts went unanswered and the mapping is absent or about to expire.
+        """
         if self._tries < len(TRIES_S):
             return self._ask(now)
         if now + LEAST_PAUSE_S >= self._ends_at:

@@ -158,7 +158,7 @@ class Score:
             rating.seen.clear()
 
     def restore(self, bans: Iterable[tuple[EndpointId, Ban]], now: float) -> None:
-        """Restore the bans of the last run."""
+        """Restore the bans that were saved before the process restarted."""
         for peer, ban in bans:
             self._rating(peer, now).ban = ban
 

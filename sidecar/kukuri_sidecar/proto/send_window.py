@@ -17,12 +17,13 @@ from math import inf
 STANDING_S = 0.15
 # Writing stops when an acknowledgement is overdue by this much, which is more than a retransmission takes.
 LATE_S = 0.3
-SLACK_S = 0.1  # queueing delay that the limit allows, so that the path is never idle
+SLACK_S = 0.1  # The window allows this much queueing delay, so that the path is never idle.
 FLOOR_BYTES = 2_400  # The smallest window is two packets, like the minimum congestion window of RFC 9002.
 # A window above this size becomes unlimited, as ``gossip_link.MAX_BACKLOG_BYTES`` is stricter anyway.
 CEILING_BYTES = 1 << 20
 GROWTH = 1.25
-PAUSE_S = 0.03  # While the window is unlimited, delay samples are this far apart, so most writes go untimed.
+# While the window is unlimited, we wait this long between delay measurements, to avoid timing every write.
+PAUSE_S = 0.03
 LEAST_S = 0.001  # Delay samples are at least this long, however large an ACK delay the peer reports.
 TRUST_S = 5.0  # The path's minimum delay is measured anew if no write has been that fast for this long.
 
@@ -52,7 +53,8 @@ class SendWindow:
         self.limit: float = inf
         self.late_at = inf
         self.watch_at = -inf  # The first write after this time is timed until its acknowledgement.
-        self._usual: float | None = None  # Saves the limit while ``hold`` has set it to 0.
+        # While ``hold`` has closed the window, this keeps the previous limit so that it can be restored.
+        self._usual: float | None = None
         self._own_s = inf  # The path's minimum delay: the shortest time from a write to its acknowledgement.
         self._own_at = -inf
         self._before_s = 0.0  # How long the previous timed write took to be acknowledged.
@@ -81,7 +83,7 @@ class SendWindow:
         self.late_at, self.watch_at = inf, -inf
 
     def acknowledged(self, now: float) -> None:
-        """Update the limit: the measured write was acknowledged."""
+        """Handle the acknowledgement of the timed write: resize the window according to its delay."""
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)

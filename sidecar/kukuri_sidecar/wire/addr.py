@@ -13,7 +13,8 @@ MAX_PORT = 65535
 # Prefix of the virtual IPv6 addresses that stand for relayed peers (iroh src/socket/mapped_addrs.rs).
 MAPPED_PREFIX = "fd15:70a:510b:"
 MAX_HOST_NAME_CHARS = 253  # the longest name that fits DNS's 255-byte wire format (RFC 1035 section 3.1)
-MAX_RELAY_URL_CHARS = 512  # our limit: twice the longest host name; real URLs have 40 characters
+# This limit is our own: about twice the longest host name. Typical relay URLs have 40 characters.
+MAX_RELAY_URL_CHARS = 512
 
 _IPV4_BYTES = 4
 _LABEL = re.compile(r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?", re.ASCII | re.IGNORECASE)

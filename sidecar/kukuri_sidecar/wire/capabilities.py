@@ -4,8 +4,8 @@
     01         version
     n          flags, little-endian, in all remaining bytes
 
-The bytes follow the addresses in peer data, which every node forwards unchanged, and an empty IHave between
-neighbors. iroh-gossip 0.101 treats both as no-ops (tested with real nodes).
+The flags are appended in two places: to our addresses in gossip peer data, which every node forwards
+unchanged, and to an empty IHave sent to neighbors. iroh-gossip 0.101 ignores both (tested with real nodes).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from enum import IntFlag
 
 from kukuri_sidecar.wire.gossip_messages import IHave, encode
 
-MAX_BYTES = 32  # kept small, because every node of a topic forwards these bytes
+MAX_BYTES = 32  # The capability trailer is limited to this size, because every node of a topic forwards it.
 _MAGIC = b"\xe1SC"
 _VERSION = 1
 
@@ -25,7 +25,8 @@ class Capability(IntFlag):
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
     CONTROL = 2  # the peer reads control data appended to an empty IHave message
     COPIES = 4  # the peer does not answer a duplicate payload with Prune, and it delays its QUIC ACKs
-    HISTORY = 8  # the peer offers the history of the topic on whose stream this flag is sent
+    # The peer serves past messages. This flag applies only to the topic of the stream that carries it.
+    HISTORY = 8
 
 
 OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES

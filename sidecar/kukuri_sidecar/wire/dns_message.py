@@ -19,7 +19,8 @@ MAX_RECORDS = 64
 MAX_TXT_STRINGS = 16
 MAX_JUMPS = 8
 MAX_EXPANDED_BYTES = 4_096
-MAX_NAME_BYTES = 255  # includes the label length bytes and the root label (RFC 1035 section 3.1)
+# This limit on a name includes its label length bytes and the root label (RFC 1035 section 3.1).
+MAX_NAME_BYTES = 255
 MAX_LABEL_BYTES = 63
 MAX_STRING_BYTES = 255
 

@@ -26,8 +26,8 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, sign_packet
 
 TTL_S = 30  # TTL of the published records, the same as iroh's DEFAULT_PKARR_TTL
 MAX_USER_DATA_BYTES = 245  # the 255 bytes of a TXT string, minus "user-data="
-# Size limit of the DNS message that we publish, so that a DHT response with it and 20 nodes is not
-# fragmented.
+# The DNS message that we publish is limited to this size, so that a DHT response that carries the message and
+# 20 node addresses is not fragmented.
 MAX_OWN_DNS_BYTES = 500
 
 

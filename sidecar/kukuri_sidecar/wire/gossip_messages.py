@@ -201,8 +201,8 @@ def max_ihave_items(max_message_bytes: int) -> int:
 def frame(body: bytes, max_bytes: int) -> bytes:
     """Prefix ``body`` with its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
 
-    Receivers accept a body of exactly ``max_bytes`` but cannot forward it: after such an attempt, an
-    iroh-gossip node sends nothing more to its neighbors.
+    A body of exactly ``max_bytes`` is refused too. An iroh-gossip node would accept it, fail to forward it,
+    and then stop sending to its neighbors.
     """
     if len(body) >= max_bytes:
         raise DecodeError("frame", max_bytes, f"a body of {len(body)} bytes is beyond the limit of senders")
@@ -212,13 +212,13 @@ def frame(body: bytes, max_bytes: int) -> bytes:
 def stream_header(topic_id: TopicId) -> bytes:
     """Return the first frame of a stream. Write it together with the first message.
 
-    While a Rust node waits for the rest of a header, it reads nothing else from the connection.
+    An incomplete header would block an iroh-gossip node from reading the connection's other streams.
     """
     return b"\x00\x00\x00\x20" + topic_id
 
 
 class SkippedFrame(NamedTuple):
-    """A frame above the size limit. ``message_id`` is the id that it claims, None if it is no Gossip."""
+    """A frame discarded for its size. ``message_id`` is unverified, and set only for Gossip messages."""
 
     size: int
     message_id: MessageId | None
@@ -312,7 +312,7 @@ class FrameReader:
         return bodies
 
     def _update_limit(self) -> None:
-        """Look up the topic's limit again: a stream can be older than our join, which sets the limit."""
+        """Refresh the frame size limit, as we may have joined the topic after this stream was opened."""
         if self._limit_of is not None and self.topic_id is not None:
             self._max_bytes = self._limit_of(self.topic_id)
 

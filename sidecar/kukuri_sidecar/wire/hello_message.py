@@ -1,4 +1,4 @@
-"""Messages with which a sidecar asks a connected sidecar for its clock and its process.
+"""Messages that ask a connected sidecar for its wall-clock time and a random id of its process.
 
     off  size
       0     4  magic e1 53 48, version 01
@@ -27,7 +27,9 @@ class CopyStatus(IntEnum):
     """Whether the sender has seen a second process with the receiver's endpoint id."""
 
     NONE = 0
-    CHECKING = 1  # The sender has several connections with that id, and not all of them have answered.
+    # The sender has several connections to the receiver's endpoint id, and is still waiting for the answers
+    # that show whether they lead to different processes.
+    CHECKING = 1
     SEEN = 2
 
 
@@ -39,7 +41,7 @@ class HelloRequest(NamedTuple):
 
 
 class HelloAnswer(NamedTuple):
-    """The sender's unverified statement of its process (``instance``) and its clock."""
+    """Reports the sender's random process id (``instance``) and wall-clock time. Neither is verified."""
 
     number: int
     copy: CopyStatus

@@ -25,7 +25,11 @@ SeqRange = tuple[bytes, int, int]
 
 
 class HistoryRequest(NamedTuple):
-    """Asks for the messages after the position ``after`` and up to ``until_ms`` that are not in ``held``."""
+    """Asks a peer for a topic's past messages.
+
+    The range starts after the sort key ``after`` (see ``position_of``) and ends at the time ``until_ms``.
+    ``held`` lists the messages that the requester already has.
+    """
 
     topic_id: TopicId
     number: int
@@ -38,7 +42,7 @@ class HistoryRequest(NamedTuple):
 
 
 class HistoryPage(NamedTuple):
-    """A part of the answer to the request ``number``: signed envelopes, newest first."""
+    """One page of a history response: signed messages, newest first. ``number`` identifies the request."""
 
     topic_id: TopicId
     number: int
@@ -53,17 +57,17 @@ def position_of(envelope: Envelope) -> bytes:
 
 
 def position_at(time_ms: int) -> bytes:
-    """Return the position just before all messages that were written at ``time_ms``."""
+    """Return a sort key that precedes the keys of all messages with the timestamp ``time_ms``."""
     return max(0, time_ms).to_bytes(TIME_BYTES) + bytes(40)
 
 
 def time_of(position: bytes) -> int:
-    """Return the author's time of the message at ``position``, in Unix milliseconds."""
+    """Extract the author's timestamp, in Unix milliseconds, from a message's sort key."""
     return int.from_bytes(position[:TIME_BYTES])
 
 
 def numbering_of(position: bytes) -> tuple[bytes, int]:
-    """Return (author id followed by session id, sequence number) of the message at ``position``."""
+    """Extract (author id followed by session id, sequence number) from a message's sort key."""
     return position[TIME_BYTES:-4], int.from_bytes(position[-4:])
 
 

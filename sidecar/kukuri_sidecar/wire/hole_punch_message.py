@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.postcard import (
     read_u16,
 )
 
-MAX_ADDRESSES = 8  # the same limit as for the addresses that we advertise in gossip
+MAX_ADDRESSES = 8  # A message lists at most this many addresses, as many as we advertise in gossip.
 MAX_BYTES = 256
 _MAGIC = b"\xe1SW\x01"
 _LEAST_ADDRESS_BYTES = 6

@@ -20,7 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-# Size of the cache of validated ids (0.7 MB when full): twice the peers that 64 topics' passive views hold.
+# Validation results are cached for this many endpoint ids (0.7 MB). That is twice the number of peers in the
+# passive views of 64 topics.
 MAX_CHECKED_IDS = 4_096
 
 

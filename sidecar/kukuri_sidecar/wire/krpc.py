@@ -39,7 +39,7 @@ class ErrorCode(IntEnum):
 
 
 class Want(IntFlag):
-    """Address families of the nodes that a query asks for (BEP 32); ``NOTHING`` means the query's family."""
+    """Address families that a query asks for (BEP 32). ``NOTHING`` means the family it was sent over."""
 
     NOTHING = 0
     NODES = 1

@@ -29,7 +29,10 @@ _WANT_NAMES = ((Want.NODES, b"n4"), (Want.NODES6, b"n6"))
 
 
 def encode(message: Query | Response | Error) -> bytes:
-    """Encode a datagram. Only queries get the read-only flag: Rust's mainline ignores responses with it."""
+    """Encode a KRPC message as a datagram.
+
+    Only queries carry the read-only flag, because the Rust crate mainline drops responses that have it.
+    """
     fields: _Fields = {b"t": message.tid}
     if message.version is not None:
         fields[b"v"] = message.version

@@ -109,7 +109,10 @@ def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) 
 
 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
-    """Encode an mDNS query for all iroh nodes. The first ``MAX_WANTED`` in ``wanted`` always answer.
+    """Encode an mDNS query for all iroh nodes.
+
+    The query names up to ``MAX_WANTED`` endpoints from ``wanted``, which then answer even if enough other
+    nodes already have.
 
     ``salt`` is 3 random bytes, so that observers cannot see whether two queries ask for the same endpoint.
     """

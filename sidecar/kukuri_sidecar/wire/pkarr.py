@@ -22,7 +22,8 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
-MAX_DNS_BYTES = 996  # with its 4-byte bencode prefix, such a message reaches the DHT's 1,000-byte limit
+# This is the largest DNS message that fits a 1,000-byte DHT value, as bencoding adds 4 bytes.
+MAX_DNS_BYTES = 996
 MAX_READ_DNS_BYTES = 1_000  # received DNS messages may be this large, because pkarr relays allow it
 
 _TIMESTAMP_BYTES = 8

@@ -16,7 +16,8 @@ from kukuri_sidecar.wire.ids import Target, TopicId
 # A topic's infohash changes at this interval. That is well above the 30 minutes for which DHT nodes store
 # peers, yet short enough to hinder tracking.
 EPOCH_S = 6 * 3600
-EPOCH_OVERLAP_S = 3600.0  # this close to a change of epoch both keys are used, because clocks differ
+# Within this time of an epoch boundary, the infohashes of both epochs are used, to tolerate clock skew.
+EPOCH_OVERLAP_S = 3600.0
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 
@@ -27,13 +28,13 @@ def announce_key(topic_id: TopicId, secret: bytes | None, epoch: int) -> Target:
 
 
 def key_material(topic_id: TopicId, secret: bytes | None, epoch: int) -> bytes:
-    """Return topic id, proof and epoch as they are hashed."""
+    """Return the input for key derivation: the topic id, a hash of the topic's secret, and the epoch."""
     proof = bytes(32) if secret is None else hashlib.sha512(secret).digest()[:32]
     return topic_id + proof + epoch.to_bytes(8, "big")
 
 
 def epochs_at(unix_s: float) -> list[int]:
-    """Return the epochs that are in use at that time, the current one first."""
+    """Return the epoch number at ``unix_s``, followed by the adjacent epoch if a boundary is near."""
     epoch = int(unix_s // EPOCH_S)
     epochs = [epoch]
     if epoch and unix_s - epoch * EPOCH_S < EPOCH_OVERLAP_S:

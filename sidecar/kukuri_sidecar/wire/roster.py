@@ -3,8 +3,8 @@
     seeds   SHA-512( "kukuri-sidecar/rendezvous/roster/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
     value   up to 4 endpoint ids[32 each], the latest writer first, sealed as in ``hpke``
 
-The first half of ``seeds`` signs the item, and the value is sealed for the second. ``proof`` and ``epoch``
-are those of ``rendezvous_key``. The format is our own.
+The first half of ``seeds`` yields the signing key, and the second half the encryption key. ``proof`` and
+``epoch`` are defined in ``rendezvous_key``. The format is our own.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ def roster_keys(topic_id: TopicId, secret: bytes | None, epoch: int) -> RosterKe
 
 
 def roster_item(keys: RosterKeys, members: Sequence[EndpointId], seq: int, ephemeral: bytes) -> MutableItem:
-    """Return the item that lists the first ``MAX_MEMBERS``; ``ephemeral`` is 32 fresh secret bytes."""
+    """Return a signed, encrypted DHT item that lists the first ``MAX_MEMBERS`` of ``members``.
+
+    ``ephemeral`` must be 32 fresh random bytes, which become the HPKE ephemeral key.
+    """
     sealed = hpke.seal(keys.seed, b"".join(members[:MAX_MEMBERS]), ephemeral)
     return sign_item(keys.owner, bencode.Encoded(bencode.encode(sealed)), seq)
 

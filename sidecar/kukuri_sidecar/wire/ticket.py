@@ -23,7 +23,8 @@ from kukuri_sidecar.wire.postcard import (
 )
 
 TICKET_PREFIX = "endpoint"
-MAX_TICKET_CHARS = 4_096  # room for 300 addresses; two relays and 20 addresses take 800 characters
+# This length allows 300 addresses. A ticket with two relays and 20 addresses has 800 characters.
+MAX_TICKET_CHARS = 4_096
 
 _VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
 _RELAY, _IP, _CUSTOM = range(3)  # the enum tags of iroh-base's TransportAddr, which also set its sort order

@@ -41,7 +41,7 @@ class Announcements:
         batches: dict[tuple[EndpointId, ...], list[tuple[MessageId, int]]] = {}
         for to, message_id, hops in queue:
             batches.setdefault(to, []).append((message_id, hops))
-        # Maps each neighbor to the keys of all batches that are addressed to it.
+        # For each neighbor, collect the recipient tuples (keys of ``batches``) that include it.
         parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}
         for to in batches:
             for peer in to:

@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 from kukuri_sidecar.errors import LocalProtocolError
 
 MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-gossip accepts (src/proto.rs:72).
-# A message of this age should have reached every member, so it can be used to detect partitions.
+# A message of this age should have reached every member, so a member that lacks it is probably in another
+# partition.
 MIN_PROBE_AGE_S = 3.0
 
 
@@ -38,22 +39,25 @@ class MembershipConfig:
     first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
     # Maximum delay between attempts to fill free neighbor slots; iroh-gossip waits for the next shuffle.
     refill_interval_s: float = 10.0
-    first_shuffle_s: float = 1.0  # while neighbor slots are free, shuffle after this delay, doubled each time
+    # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
+    # intervals.
+    first_shuffle_s: float = 1.0
     # Rejoin with a Neighbor message instead of a Join, so that peers announce the messages that we missed.
     return_as_member: bool = True
-    # Simulations only: imitate iroh-gossip, which records its answer to a Neighbor request as a pending
-    # request and therefore leaves a neighbor slot unfilled.
+    # If True, our answer to a Neighbor request counts as a pending request, which blocks a neighbor slot.
+    # Only simulations set this, to imitate iroh-gossip.
     answers_stay_pending: bool = False
     # How many peers we remember after refusing them as neighbors, so we can introduce them to each other.
     max_seekers: int = 8
-    seeker_s: float = 30.0  # how long a refused peer is remembered
+    seeker_s: float = 30.0  # A peer that we refused as a neighbor is remembered for this long.
     # This many neighbors cannot be evicted by inbound requests, as a defense against eclipse attacks.
     # Neighbors that we chose ourselves are protected first.
     protected: int = 2
     # After accepting a peer, we do not answer its Neighbor messages for this long. An answer is itself a
     # Neighbor message, so two peers could otherwise answer each other forever.
     answer_interval_s: float = 1.0
-    # How long the connection is kept for the answer to a Join; a peer outside the topic never answers.
+    # After sending a Join, we keep the connection open this long for the answer. The timeout is needed
+    # because a peer outside the topic never answers.
     join_grace_s: float = 5.0
 
     # Limits on state that remote peers can grow
@@ -70,7 +74,8 @@ class MembershipConfig:
     max_nodes_per_message: int = 16
     # This many peers evicted from the passive view are kept as a fallback for mass failures.
     max_reserve: int = 128
-    # Limit per public /24 or /48, so that an attacker cannot fill the passive view from one network.
+    # The passive view holds at most this many peers from one public /24 (IPv4) or /48 (IPv6), so that an
+    # attacker cannot fill it from one network.
     max_passive_per_network: int = 2
     # Limit on passive peers learned from one sender, so that no single peer can fill the passive view.
     max_passive_per_source: int = 8
@@ -94,7 +99,8 @@ class BroadcastConfig:
     # Initial wait before an unanswered Graft is retried with another peer. Once delays are measured, the wait
     # is half the Graft timeout. iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
-    min_graft_timeout_s: float = 0.02  # On a local network, payloads arrive within this time.
+    # The Graft timeout never drops below this value, which is enough for a local network.
+    min_graft_timeout_s: float = 0.02
     # The timeout is capped so that a lost payload is fetched before the user notices the delay.
     max_graft_timeout_s: float = 0.4
     min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
@@ -104,14 +110,16 @@ class BroadcastConfig:
     cut_graft_timeout_s: float = 0.04
     # The Graft timeout is this factor times the median payload delay, which approximates the 95th percentile.
     graft_spread: float = 4.0
-    graft_tick_s: float = 0.005  # timers are rounded up to a multiple of this, to share wake-ups
+    # Graft timers are rounded up to a multiple of this interval, so that several fire in one wake-up.
+    graft_tick_s: float = 0.005
     dispatch_s: float = 0.005  # IHave announcements are batched for this long, as in iroh-gossip.
     # IHaves are batched for this long if the recipient is expected to get the payload from another peer.
     late_dispatch_s: float = 1.0
-    # Only one message per interval of this length may reshape the broadcast tree; in iroh-gossip every
-    # message may.
+    # In each interval of this length, only one message's duplicates may prune eager links, because concurrent
+    # pruning would split the tree. iroh-gossip prunes on every duplicate.
     steer_s: float = 0.5
-    # Used instead of ``steer_s`` while all neighbors, even lazy ones, are sent full payloads.
+    # This longer interval replaces ``steer_s`` while even lazy neighbors are all sent full payloads, because
+    # the tree's shape then matters little.
     calm_steer_s: float = 5.0
     # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
@@ -122,8 +130,8 @@ class BroadcastConfig:
     # Switch to a shorter path only after seeing it for this many payloads in a row (iroh-gossip: 1).
     # Otherwise many publishers would keep reshaping the tree, and payloads would be missed.
     optimize_after: int = 3
-    # Byte rate for sending lazy neighbors full payloads instead of IHaves. It covers 32 flooded messages a
-    # second, or about 250 that follow per-publisher trees.
+    # Up to this many bytes per second, lazy neighbors are sent full payloads instead of IHaves. That allows
+    # 32 flooded messages a second, or about 250 that are sent along their publisher's own tree.
     copies_bytes_s: float = 32_768.0
     # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
     max_copied_bytes: int = 1_024
@@ -139,12 +147,12 @@ class BroadcastConfig:
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
     max_missing: int = 20_000  # Limit on announced payloads that have not arrived, summed over all topics.
-    # Announcing peers remembered per missing payload (about three times the active view). More would not
-    # improve the chance of fetching the payload.
+    # For each missing payload, we remember at most this many peers that announced it (about three times the
+    # active view). More would not improve the chance of fetching the payload.
     max_sources_per_id: int = 16
     missing_s: float = 10.0  # We stop waiting for a payload this long after its first announcement.
     max_grafts_per_peer: int = 16  # Limit on our unanswered Grafts to one peer.
-    graft_answers_s: float = 200.0  # payloads sent to one peer per second in answer to Grafts
+    graft_answers_s: float = 200.0  # We answer at most this many Grafts per second from one peer.
     max_graft_answers: int = 3  # A peer may fetch the same payload by Graft this many times.
     # Limit on the (peer, message id) counters that enforce ``max_graft_answers``; the oldest are evicted.
     max_answer_records: int = 2_000

@@ -15,9 +15,10 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
-LEAST_BYTES = 1_024  # Each message is charged at least this size, to account for per-packet costs.
-# A payload that follows its publisher's tree goes to few neighbors, so only this share of its size is
-# charged.
+# Each message counts as at least this many bytes in the rate limit, to cover per-packet costs.
+LEAST_BYTES = 1_024
+# A payload that is sent along its publisher's tree goes to fewer neighbors than a flooded payload, so only
+# this fraction of its bytes counts against the rate limit.
 TREE_SHARE = 1 / 16
 # The token bucket is not charged beyond this many seconds of debt, so that it recovers soon after a burst.
 MAX_DEBT_S = 1.0

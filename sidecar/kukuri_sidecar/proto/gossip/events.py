@@ -18,7 +18,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 class DownReason(StrEnum):
     """Why a peer stopped being our neighbor; values of ``reason`` in the API's ``topic.neighbor_down``."""
 
-    EVICTED = "evicted"  # we needed the peer's slot, or the application blocked the peer
+    EVICTED = "evicted"  # We dropped the peer to free its slot, or because the application blocked it.
     LEFT = "left"  # The peer left the topic.
     EVICTED_US = "evicted_us"  # the peer dropped us to make room for another neighbor
     CONNECTION_LOST = "connection_lost"
@@ -29,7 +29,7 @@ class DownReason(StrEnum):
 
 
 class JoinTopic(Struct, frozen=True):
-    """Join a topic, or contact more peers in a joined one. Nothing is retried: send it again to try again.
+    """Join a topic, or contact more peers if it is already joined. The caller must retry a failed join.
 
     ``max_message_bytes`` must be the same in the whole swarm; it has no effect on a topic that is already
     joined.
@@ -121,7 +121,7 @@ class PayloadSkipped(Struct, frozen=True):
 
 
 class Withheld(Struct, frozen=True):
-    """A payload that we were to forward to ``peer`` was dropped before it was sent: announce it instead."""
+    """A payload was dropped from the send queue to ``peer``, so the core should send an IHave instead."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -199,7 +199,7 @@ class Delivered(NamedTuple):
 
 
 class PeerDataLearned(Struct, frozen=True):
-    """The driver may dial ``peer`` at the addresses encoded in ``data`` (unverified, never empty)."""
+    """Tells the I/O layer where to dial ``peer``; ``data`` is its unverified addresses, never empty."""
 
     peer: EndpointId
     data: bytes

@@ -13,19 +13,19 @@ SAMPLES = 64  # the timeouts are computed from this many recent delays
 PRIOR = 32
 # Timeouts are recomputed only once per this many samples, because sorting the samples costs 3 µs.
 REFRESH_EVERY = 8
-# If less than this share of payloads arrives after its IHave, the minimum Graft timeout is used, as it then
-# causes few needless Grafts.
+# If fewer than this fraction of payloads arrive after their IHave, a late payload is probably lost, so the
+# minimum Graft timeout is used.
 RARE = 1 / 16
-# This many payloads fetched by Graft are remembered: a later duplicate shows that the timeout was too short.
+# We remember this many payloads that we fetched by Graft. If such a payload later arrives again, it was only
+# delayed, and that delay is used to adapt the Graft timeout.
 MAX_REMEMBERED_REPAIRS = 256
 
 
 class GraftTiming:
     """Two timeouts: ``timeout_s`` from the first IHave to the first Graft, ``retry_s`` to the next Graft.
 
-    The timeout is a multiple of the median delay, not its 95th percentile: behind a broken link every node
-    waits for another node's Graft. Those delays would raise the percentile, and with it the timeouts, up to
-    the limit.
+    The timeout is a multiple of the median delay. The 95th percentile would create a feedback loop: after a
+    link breaks, delays include other nodes' Graft timeouts, so all timeouts would grow to the maximum.
     """
 
     __slots__ = ("_config", "_count", "_late", "_patience_s", "_repairs", "_samples", "retry_s")
@@ -48,16 +48,16 @@ class GraftTiming:
         return self._patience_s
 
     def came_first(self) -> None:
-        """Record a payload that came before any announcement."""
+        """Count a payload that arrived before any IHave for it, which lowers the share of late payloads."""
         self._late -= self._late / SAMPLES
 
     def came_late(self) -> None:
-        """Record a payload that was announced before it came."""
+        """Count a payload that arrived after its IHave, which raises the share of late payloads."""
         self._late += (1 - self._late) / SAMPLES
 
     @property
     def repairs(self) -> int:
-        """Number of payloads that came by Graft and may still come from another peer."""
+        """Number of payloads fetched by Graft that we still track, in case a delayed duplicate arrives."""
         return len(self._repairs)
 
     def repaired(self, message_id: MessageId, heard_at: float) -> None:

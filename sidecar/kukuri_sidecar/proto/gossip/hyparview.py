@@ -166,7 +166,8 @@ class HyParView:
             self._remove_active(peer, DownReason.CONNECTION_LOST, now, out)
             self._refill(now, out)
         elif peer in self.passive.leaving:
-            # The close follows a Disconnect, so the peer has not failed.
+            # We expected this connection to close after a Disconnect message, so the peer stays in the
+            # passive view.
             del self.passive.leaving[peer]
         elif self._pending.pop(peer, None) is not None:
             # The peer did not answer our request, so it counts as failed (HyParView paper, p. 7).
@@ -216,7 +217,7 @@ class HyParView:
         return peer in self.active or peer in self._pending or peer in self._holds
 
     def is_eligible(self, peer: EndpointId) -> bool:
-        """Return whether ``peer`` may be in our views at all."""
+        """Return whether ``peer`` may enter the active or passive view: it is neither us nor blocked."""
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
@@ -287,7 +288,8 @@ class HyParView:
         self._answer(sender, Priority.HIGH, now, out)
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
-            # Forward the stored addresses, so that oversize data from the sender is not passed on.
+            # Forward the stored addresses instead of the received ones, because only the stored addresses
+            # have passed the size check.
             data = self._peer_data.get(sender)
             message = ForwardJoin(PeerWithData(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
@@ -323,8 +325,8 @@ class HyParView:
     ) -> bool:
         request = self._pending.pop(sender, None)
         hold = self._holds.pop(sender, None)
-        # A peer that we just accepted confirms with another Neighbor message. This echo needs no answer, and
-        # must not evict a neighbor if we have dropped the sender in the meantime.
+        # A Neighbor message right after we accepted the sender is only its confirmation, not a new request.
+        # So we do not confirm it again, and we evict no neighbor for it.
         is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
         if sender in self.active:
             self._learn(sender, message.data, out)
@@ -564,7 +566,7 @@ class HyParView:
         return [peer for peer in likely if peer not in self._pending and peer != skip]
 
     def _introduce(self, peer: EndpointId, now: float) -> PeerWithData | None:
-        """Return a peer that we recently refused, to recommend it to ``peer``: both need a neighbor.
+        """Pick a peer that we recently refused as a neighbor, so that ``peer`` can connect to it instead.
 
         Each refused peer is recommended only once.
         """
@@ -600,8 +602,8 @@ class HyParView:
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
         """Tell a new neighbor that it is accepted.
 
-        iroh-gossip records this answer as a pending request, which keeps it from refilling its active view.
-        By default we do not, and fill on average 4.95 of 5 slots instead of 4.46.
+        iroh-gossip counts this answer as a pending request, which blocks one of its neighbor slots. We do so
+        only with ``answers_stay_pending``, as it lowers the average from 4.95 to 4.46 of 5 neighbors.
         """
         if self._config.answers_stay_pending:
             if peer in self._pending:
@@ -616,7 +618,8 @@ class HyParView:
     def _send_disconnect(
         self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerWithData | None = None
     ) -> None:
-        # Send the peer other members to connect to before we disconnect (as iroh-gossip, hyparview.rs:363).
+        # Before disconnecting, send the peer a list of other members so that it can replace us. iroh-gossip
+        # does the same (hyparview.rs:363).
         count = self._config.shuffle_active + self._config.shuffle_passive
         self._send_shuffle_reply(peer, count, out, first=first)
         out.append(Send((peer,), self._topic_id, Disconnect(alive)))
@@ -642,7 +645,7 @@ class HyParView:
     def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerWithData, ...]:
         """Return as many of ``peers`` with their data as fit into a frame of which ``used`` bytes are taken.
 
-        Upstream does not check this: an oversize frame ends its send loop.
+        iroh-gossip lacks this check, and stops sending when one of its frames is too large.
         """
         nodes = []
         for peer in peers:

@@ -22,7 +22,8 @@ class Buckets:
         self._rate = per_s
         self._burst = burst
         self._limit = limit
-        self._levels: dict[EndpointId, tuple[float, float]] = {}  # peer -> (level, time of that level)
+        # Maps each peer to (tokens left, time of the last update).
+        self._levels: dict[EndpointId, tuple[float, float]] = {}
 
     def __len__(self) -> int:
         return len(self._levels)
@@ -42,7 +43,7 @@ _ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0
 
 
 class GraftAnswers:
-    """Limits Graft answers per peer: ``per_s`` payloads a second, each at most ``of_one`` times."""
+    """Limits our answers to a peer's Grafts to ``per_s`` a second and to ``of_one`` per message id."""
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 
@@ -62,7 +63,7 @@ class GraftAnswers:
         return len(self._rate)
 
     def take(self, peer: EndpointId, message_id: MessageId, now: float) -> bool:
-        """Count a request; return whether ``peer`` may have the payload."""
+        """Count a Graft from ``peer``; return whether the limits allow us to answer it with the payload."""
         key = (peer, message_id)
         times = self._times.pop(key, 0)
         self._times[key] = times + 1

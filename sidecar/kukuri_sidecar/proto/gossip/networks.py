@@ -8,14 +8,14 @@ from functools import lru_cache
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-IPV4_PREFIX = 24  # one customer of a provider easily gets several addresses in a /24
-IPV6_PREFIX = 48  # an ordinary site has a whole /48
+IPV4_PREFIX = 24  # A /24 counts as one network, because one customer can easily get several addresses in it.
+IPV6_PREFIX = 48  # A /48 counts as one network, because a single site is usually assigned a whole /48.
 CACHED = 256  # This cache size covers all active and passive peers of a few topics.
 
 
 @lru_cache(maxsize=CACHED)
 def network_of(data: bytes) -> str | None:
-    """Return the network of the first public address in peer data; None without one.
+    """Return the /24 or /48 of the first public address encoded in ``data``, or None if there is none.
 
     Private addresses do not count: all peers on one local network share them.
     """

@@ -11,7 +11,8 @@ from math import inf
 from kukuri_sidecar.proto.gossip.config import MIN_PROBE_AGE_S
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# IHaves that arrive within this time of gaining a neighbor may list old messages; it allows for packet loss.
+# A new neighbor first announces its cached, older messages. We expect those IHaves within this time, which is
+# long enough for a retransmission.
 OFFER_S = 0.5
 
 
@@ -26,7 +27,8 @@ class Offers(dict[EndpointId, float]):
 
     def __init__(self, past_s: float) -> None:
         self._past_s = past_s
-        # When we got our first neighbor; -inf after a lost connection, which turns the filtering off.
+        # The time when we got our first neighbor. A lost connection sets it to -inf, so that IHaves for old
+        # messages are no longer ignored.
         self._entered_at = inf
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:

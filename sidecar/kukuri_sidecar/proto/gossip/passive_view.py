@@ -23,8 +23,10 @@ class PassiveView:
         self.config = config
         # Maps each peer to the peer that told us of it, or to None if we met it ourselves.
         self.sources: dict[EndpointId, EndpointId | None] = {}
-        self.leaving: dict[EndpointId, None] = {}  # peers whose connection is about to close
-        self.refused: dict[EndpointId, None] = {}  # peers that had no free slot for us since the last shuffle
+        # These peers sent or were sent a Disconnect, so the close of their connection is not a failure.
+        self.leaving: dict[EndpointId, None] = {}
+        # These peers have refused our Neighbor request since the last shuffle.
+        self.refused: dict[EndpointId, None] = {}
         # Peers that other members recommended as having a free neighbor slot.
         self.tips: dict[EndpointId, None] = {}
         # Entries evicted from ``sources``, oldest first, kept as a fallback.
@@ -53,7 +55,8 @@ class PassiveView:
             told = [p for p, teller in self.sources.items() if teller == source]
             if len(told) >= self.config.max_passive_per_source:
                 evicted.append(self._evict(told))
-        network = network_of(data) if data else None  # None for private addresses, which have no limit
+        # Private addresses yield None, which exempts them from the per-network limit.
+        network = network_of(data) if data else None
         if network is not None:
             near = [p for p in self.sources if (d := self._data.get(p)) and network_of(d) == network]
             if len(near) >= self.config.max_passive_per_network:

@@ -81,7 +81,7 @@ class TopicPayloads:
             self._gone += 1
             self._oldest_at = 0
         if not self._starts:
-            self._starts.clear()  # deleting entries does not shrink a dict, clearing does
+            self._starts.clear()  # Clearing the empty dict frees its hash table, which ``del`` does not.
         return int(size)
 
     def clear(self) -> None:

@@ -40,12 +40,13 @@ Peers = tuple[EndpointId, ...]
 
 # The hop count is a u16 on the wire. We stop counting at this value; iroh-gossip does not check for overflow.
 MAX_ROUND = 0xFFFF
-# Size of the cache of recipients per sender. A small cache suffices, as only neighbors send often.
+# The neighbors to forward to are cached for this many senders. Few entries are needed, because nearly all
+# payloads come from our own neighbors.
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# This special Graft asks a sidecar to stop skipping payloads that it assumes we get from other peers. It is
-# sent when we lose a neighbor.
+# This special Graft asks a neighbor to forward all payloads again, even those that it expects us to get from
+# another peer. We send it after losing a neighbor, which may have been that other peer.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -58,7 +59,8 @@ class _Missing:
         self.heard_at = heard_at
         # Maps each peer that announced the payload to the hop count in its IHave, oldest first.
         self.sources: dict[EndpointId, int] = {}
-        self.asked: EndpointId | None = None  # the peer that has been sent a Graft
+        # This is the peer whose answer to our Graft we are waiting for, if any.
+        self.asked: EndpointId | None = None
         # When to send the next Graft; heap entries for this payload with another time are stale.
         self.due = inf
 
@@ -158,10 +160,13 @@ class PlumTree:
         # Heap of Graft timers. An entry is stale if its time differs from its message's ``due``.
         self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
-        # Id of the only message whose duplicates may currently prune eager links.
+        # Only duplicates of the message with this id may prune eager links, because pruning on several
+        # messages at once would split the tree.
         self._steering: bytes = b""
-        self._steers_until = -inf  # From this time on, the next new message replaces ``_steering``.
-        # True while even lazy neighbors are all sent full payloads, so the tree is reshaped less often.
+        # After this time, the next new message is chosen as the one whose duplicates may prune links.
+        self._steers_until = -inf
+        # True while every neighbor, eager or lazy, is sent full payloads. The tree then matters little, so
+        # links are pruned less often.
         self._rests = False
         # Until this time the Graft timeout is shortened, because an eager neighbor has left.
         self._cut_until = -inf
@@ -202,7 +207,11 @@ class PlumTree:
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
-        """Remove a neighbor and its IHaves; ask the remaining sidecars to stop skipping payloads for us."""
+        """Remove a neighbor and forget its IHaves.
+
+        We may have relied on it for some publishers' messages, so the remaining sidecar neighbors are asked
+        to forward all payloads to us again.
+        """
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -247,7 +256,8 @@ class PlumTree:
                 message = in_tree
         self._payloads.put(self._shelf, message, now)
         if message_id in self.seen:
-            # Peers that have the payload would answer a second copy with a Prune.
+            # The message was broadcast before, so send only an IHave: a duplicate payload would make the
+            # neighbors prune their links to us.
             self._announce((*self.eager, *self.lazy), message_id, 0, now)
             return
         self.seen.add(message_id, now)
@@ -351,7 +361,7 @@ class PlumTree:
             del self._promised[sender]
 
     def graft(self, sender: EndpointId, message: Graft, now: float, out: list[GossipEffect]) -> None:
-        """Make the link eager; send the requested payload if it is cached."""
+        """Handle a Graft: make ``sender`` eager, and send it the requested payload if that is cached."""
         self._counters.grafts_received += 1
         if message == _SEND_ALL:
             self._trees.forget(sender)
@@ -367,7 +377,7 @@ class PlumTree:
             self._counters.grafts_refused += 1
 
     def prune(self, sender: EndpointId) -> None:
-        """Make the link lazy: the neighbor gets our payloads from another peer."""
+        """Handle a Prune: make ``sender`` lazy, because it already gets the payloads from another peer."""
         self._counters.prunes_received += 1
         self._to_lazy(sender)
 
@@ -421,8 +431,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # Payloads have crossed this link, so the peer's further IHaves are about new messages and need no
-        # filtering.
+        # Stop filtering old messages out of this peer's IHaves. A link is pruned only after it has carried
+        # payloads, so the peer's initial IHaves for its cached messages have already arrived.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -432,7 +442,8 @@ class PlumTree:
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
         """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        A payload sent in place of an IHave counts only if it is the message chosen to reshape the tree.
+        Sidecars also push small payloads over lazy links on purpose. Such a payload makes the link eager only
+        if it is the one message that may currently change the tree (``_steering``).
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -549,7 +560,8 @@ class PlumTree:
         missing.sources[sender] = hops
         promised[message_id] = None
         if missing.due == inf:
-            # Without an eager neighbor no peer will send the payload unasked.
+            # Wait for an eager neighbor to push the payload before we send a Graft. Do not wait if there is
+            # no eager neighbor, and shorten the wait if one has just left.
             wait_s = self.timing.timeout_s
             if config.adaptive_graft and not self.eager:
                 wait_s = 0.0
@@ -598,7 +610,7 @@ class PlumTree:
         return min(oldest + self._config.missing_s, self._unkept.due)
 
     def _expire(self, now: float, out: list[GossipEffect]) -> None:
-        """Give up announced payloads that never came, and report peers that announced non-existent ones."""
+        """Stop waiting for overdue payloads, and report the peers whose IHaves turned out to be false."""
         expired: list[tuple[MessageId, _Missing]] = []
         for message_id, oldest in self._missing.items():
             if now < oldest.heard_at + self._config.missing_s:
@@ -647,7 +659,7 @@ class PlumTree:
         if not self._steers(message_id, now):
             return
         if best not in self.lazy and best not in self.eager:
-            return  # a short path through a non-neighbor is not part of our tree
+            return  # The peer with the shorter path is not a neighbor, so it cannot become eager.
         count = self._shortcut[2] + 1 if self._shortcut[:2] == (best, sender) else 1
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:

@@ -23,11 +23,12 @@ from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 PROBE_ROUND = 1  # Hop count in a probe's IHave; any plausible value will do.
-# One probe in this many goes to the passive view, whose peers may also be in another partition.
+# One probe in this many goes to a peer in the passive view. The other probes go to known members that are in
+# neither view.
 KNOWN_EVERY = 4
 # Limit on remembered probes. Few are needed: one is sent every 20 s, and answers come within a second.
 MAX_PROBED = 16
-SPREAD = 0.5  # intervals vary by 25 % either way, so that nodes that started together do not probe together
+SPREAD = 0.5  # Probe intervals have 25 % jitter either way, so that nodes do not all probe at the same time.
 
 
 @dataclass(slots=True)
@@ -89,7 +90,7 @@ class Probe:
             self._messages.popleft()
 
     def remember(self, peer: EndpointId, data: bytes | None, now: float) -> None:
-        """Remember ``peer``, which is our neighbor now or was until now."""
+        """Store a current or former neighbor and its addresses as a target for later partition probes."""
         old = self._members.pop(peer, None)
         self._members[peer] = _Member(now, data or (old.data if old else None))
         if len(self._members) > self._config.max_remembered:
@@ -114,12 +115,12 @@ class Probe:
                 del self._discovered[next(iter(self._discovered))]
 
     def lonely(self, now: float) -> None:
-        """Probe soon: the last neighbor is gone."""
+        """Schedule a probe within one second, because we have lost our last neighbor."""
         if self._config.enabled:
             self.due = min(self.due, now + 1.0)
 
     def network_changed(self, now: float) -> None:
-        """Probe soon, even if the topic has enough neighbors."""
+        """Schedule a probe within one second, because a network change may have caused a partition."""
         if self._config.enabled:
             self._has_network_changed = True
             self.due = min(self.due, now + 1.0)
@@ -127,7 +128,11 @@ class Probe:
     def grafted(
         self, sender: EndpointId, message_id: MessageId | None, membership: HyParView, now: float
     ) -> bool:
-        """Return whether to join ``sender``: a Graft that answers our probe shows a partition between us."""
+        """Handle a Graft; return whether we should send ``sender`` a Join to heal a partition.
+
+        A peer that requests the message announced in our probe has missed that message, so it is probably in
+        another partition.
+        """
         if message_id is None or self._probed.get(sender) != message_id:
             return False
         del self._probed[sender]

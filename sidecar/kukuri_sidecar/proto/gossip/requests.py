@@ -18,7 +18,7 @@ class Request:
     deadline: float
     # True if we chose the peer ourselves, False if we are reacting to a message such as a ForwardJoin.
     is_choice: bool
-    is_stretched: bool = False  # the deadline was extended once, after our process stalled
+    is_stretched: bool = False  # True once the deadline has been extended because our process stalled.
 
 
 class Requests(dict[EndpointId, Request]):

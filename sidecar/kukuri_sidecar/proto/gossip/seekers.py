@@ -1,4 +1,4 @@
-"""Remembers peers that we refused as neighbors, to introduce them to each other: each has a free slot.
+"""Remembers peers that we refused as neighbors, so that we can suggest them to each other instead.
 
 When nearly all views are full, the few peers with free slots do not find each other by chance.
 """

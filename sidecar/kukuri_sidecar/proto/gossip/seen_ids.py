@@ -11,7 +11,8 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Any
 
-# Other members receive a message later than we do, so they may know its id for this much longer.
+# Other members may receive a message after us, so they may still drop it as a duplicate for this long after
+# our own entry has expired.
 LAG_S = 5.0
 
 
@@ -32,7 +33,8 @@ class SeenIds:
         self._shelves: dict[int, bytearray] = {}
         self._where = array("H")  # The ``_shelves`` key of each id, oldest first.
         self._came_at = array("d")  # the arrival time of each id, oldest first
-        # Ids that expired within ``LAG_S``, as (time to drop them, table in the format of ``_shelves``).
+        # Expired ids are kept here for another ``LAG_S`` seconds. Each entry is (time to delete the entry,
+        # hash table like ``_shelves``).
         self._expired: list[tuple[float, dict[int, bytearray]]] = []
 
     def __len__(self) -> int:

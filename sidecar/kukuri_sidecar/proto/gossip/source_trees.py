@@ -33,14 +33,19 @@ class SourceTrees:
     def __init__(self) -> None:
         # Maps each tree id to the neighbors that get the tree's messages from other peers.
         self._served: dict[bytes, set[EndpointId]] = {}
-        # Maps each neighbor that missed a payload to the time until which we never skip it.
+        # Maps each neighbor that missed a payload to a deadline. Until then we forward to it even if it seems
+        # to have another source.
         self._doubted: dict[EndpointId, float] = {}
 
     def __len__(self) -> int:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Handle a duplicate: if it is the first message of its tree, skip ``sender`` for the later ones."""
+        """Record that ``sender`` sent us a duplicate, which shows that it has another source.
+
+        If the duplicate is the first message of a publisher's tree, we stop forwarding that tree's later
+        messages to ``sender``.
+        """
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
             return
@@ -56,7 +61,7 @@ class SourceTrees:
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Stop skipping ``peer`` when forwarding the messages of any existing tree."""
+        """Forget that ``peer`` has other sources, so that every publisher's messages are forwarded to it."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
@@ -68,7 +73,7 @@ class SourceTrees:
 
 
 class OwnTree:
-    """The tree that our own messages in one topic follow."""
+    """Assigns a broadcast tree id to each message that we publish in one topic."""
 
     __slots__ = ("_last_at", "_left", "_tree")
 

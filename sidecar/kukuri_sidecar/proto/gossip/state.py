@@ -99,7 +99,7 @@ class GossipCore:
         self._accept = accept or _accept_all
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
-        self._past = TopicCounters()  # counters of topics that we left
+        self._past = TopicCounters()  # This is the sum of the counters of all topics that we have left.
         # Message ids of topics that we left; they are kept until they expire, in case we join again.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
@@ -112,7 +112,8 @@ class GossipCore:
         self._missing_total = Total(config.broadcast.max_missing)
         self._evict_at = inf
         self._next = inf  # No topic has a deadline before this time.
-        self.ignored = 0  # messages for topics that are not joined, or from blocked peers
+        # Counts messages dropped because we are not in their topic or the sender is blocked.
+        self.ignored = 0
 
     # --- core interface ----------------------------------------------------------------------------------
 
@@ -197,7 +198,7 @@ class GossipCore:
         return sum(len(tree.eager) for tree in trees), sum(len(tree.lazy) for tree in trees)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return name -> (used, limit) of each bound; a per-topic bound reports the fullest topic."""
+        """Return (current usage, limit) by limit name. For a per-topic limit, report the highest usage."""
         config = self._config.broadcast
         levels: dict[str, tuple[int, int]] = {}
         for topic in self._topics.values():

@@ -59,7 +59,8 @@ class UndeliveredAnnouncements:
         liars: dict[EndpointId, int] = {}
         while now >= self.due:
             heard_at, message_id, peer = self._promises.popleft()
-            # After a stall of our process the payload may still wait in a socket buffer.
+            # Do not blame the peer if this check runs late: our process has then stalled, and the payload may
+            # be waiting unread in a socket buffer.
             is_awake = now - heard_at - self._patience_s < OWN_DELAY_S
             if is_awake and message_id not in seen and self._brought_at.get(peer, -inf) < heard_at:
                 liars[peer] = liars.get(peer, 0) + 1
