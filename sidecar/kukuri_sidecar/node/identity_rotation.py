@@ -33,7 +33,8 @@ async def find_key(pow_bits: int) -> SecretKey:
     """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work; may be cancelled."""
     search = identity.KeySearch(pow_bits)
     if not pow_bits:
-        # Do not wait for a thread here: the next RPC request could then still reach the old node.
+        # Without proof of work the first key will do, so generate it inline. Awaiting a thread would let the
+        # next RPC request run with the old identity.
         return search.run()
     try:
         return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
@@ -72,7 +73,8 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
         transient_topics=frozenset(topic.topic_id for topic in remembered) - kept,
         wanted=peers.wanted_by_host,
         kept=tuple(peers.kept),
-        # Keep the routing tables, but change our DHT node id, which would link the two identities.
+        # Keep the routing tables, but pick a new DHT node id. Reusing the id would let observers link our old
+        # and new identities.
         dht={
             is_v6: replace(one, node_id=DhtNodeId(os.urandom(DHT_ID_BYTES)))
             for is_v6, one in dht.saved().items()

@@ -26,7 +26,7 @@ class Configured(Struct, frozen=True):
 
 
 class LiveConfig:
-    """Changes the configuration of a running node. No change happens while ``lock`` is held."""
+    """Changes the configuration of a running node. Holding ``lock`` blocks changes by other tasks."""
 
     def __init__(self, context: NodeContext, settings: Settings, endpoint: QuicEndpoint) -> None:
         self.lock = anyio.Lock()

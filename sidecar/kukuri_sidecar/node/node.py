@@ -44,10 +44,10 @@ class ShutdownReport(Struct, frozen=True):
 
 
 class Node:
-    """One endpoint with its topics. ``open`` uses only the disk, ``run`` the network."""
+    """A peer-to-peer node with all its services. ``open`` loads its state, and ``run`` starts networking."""
 
     def __init__(self, state: StartupState, emit: Emit) -> None:
-        """Build the services. They start in this order and stop in the reverse one."""
+        """Create the services. They start in the order in which they are added, and stop in reverse order."""
         self.startup = state
         self.endpoint_id = state.secret.endpoint_id
         self.settings, self.profile, self.opened = state.settings, state.profile, state.opened
@@ -67,7 +67,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        # Insight starts early so that it emits an event when a discovery source first becomes healthy.
+        # Insight (health monitoring) must start early, or it would miss the moment when a discovery source
+        # first becomes healthy and emit no event for it.
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
@@ -114,7 +115,7 @@ class Node:
                 self.profile.close()
 
     async def shutdown(self, deadline_s: float) -> ShutdownReport:
-        """Leave the topics, wait for acknowledgements, close the connections; at most ``deadline_s``."""
+        """Leave all topics, wait for acknowledgements and close all connections, within ``deadline_s``."""
         deadline = anyio.current_time() + deadline_s
         queued_by_topic, connections = self.topics.queued_messages, list(self.endpoint.connections)
         for service in reversed(self.context.services):

@@ -35,7 +35,7 @@ class NetworkChange(Flag):
 
 
 class Service:
-    """A part of the node that lives as long as the node does. Override what the service needs."""
+    """Base class of the node's long-running components. Overriding each hook is optional."""
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Work until cancelled. The next service starts when this one has called ``task_status.started``."""
@@ -51,7 +51,7 @@ class Service:
         """Apply a changed configuration. It is already validated, so this must not fail."""
 
     def network_changed(self, change: NetworkChange) -> None:
-        """React to a change of the network."""
+        """Hook that is called when connectivity changes, for example when we get new addresses."""
 
     def fill(self) -> Fill:
         """Return the current usage and the maximum of each of the service's limits, for ``metrics.get``."""

@@ -26,7 +26,8 @@ class NodeOptions:
     the ``--config`` file.
     """
 
-    data_dir: Path | None = None  # None: the platform's default directory
+    # This is the profile folder. None selects the platform's default directory.
+    data_dir: Path | None = None
     ephemeral: bool = False
     secret_key_seed: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)

@@ -24,7 +24,7 @@ class Udp(StrEnum):
 
 
 class TopicState(StrEnum):
-    """State of a topic that the host has joined."""
+    """State of a gossip topic that the application has joined."""
 
     JOINING = "joining"  # the first join attempt is running
     JOINED = "joined"  # we have at least one gossip neighbour

@@ -77,7 +77,11 @@ class Transport(Service):
         await self.endpoint.close_all(0, "", max(0.0, deadline - anyio.current_time()))
 
     def configure(self, config: Config) -> None:
-        """Apply new settings; disconnect from relays if they are disabled or the token or proxy changed."""
+        """Apply a new configuration.
+
+        All relay connections are closed if relays are now disabled, or if the relay token or the
+        proxy changed.
+        """
         before, self._config = self._config, config
         use_fallback(fallback_resolvers(config))
         self.endpoint.configure(quic_limits(config))

@@ -46,14 +46,14 @@ class _Server(Protocol):
 
 
 class Call(Struct):
-    """A request in progress: its server, its id, and the actions to run once its answer is queued."""
+    """A request in progress: its server, its id, and the actions to run once its response is queued."""
 
     server: _Server
     request_id: Id
     _after: tuple[Callable[[], None], ...] = ()
 
     def after_answer(self, action: Callable[[], None]) -> None:
-        """Run ``action`` as soon as the answer is queued for stdout, before anything else can be queued."""
+        """Run ``action`` right after this request's response is queued, before any other output is."""
         self._after += (action,)
 
     def answered(self) -> None:

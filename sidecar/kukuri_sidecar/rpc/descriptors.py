@@ -24,13 +24,13 @@ def claim() -> tuple[int, int]:
 
 
 def are_pipes(*fds: int) -> bool:
-    """Return whether the event loop can wait for these descriptors: pipes and sockets on POSIX."""
+    """Return whether all ``fds`` are POSIX pipes or sockets, which the event loop can poll."""
     modes = [os.fstat(fd).st_mode for fd in fds]
     return os.name == "posix" and all(stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode) for mode in modes)
 
 
 def _private(fd: int) -> int:
-    """Duplicate to a close-on-exec descriptor above the standard three."""
+    """Duplicate ``fd`` to a close-on-exec descriptor numbered 3 or higher, and return the copy."""
     if sys.platform == "win32":
         return os.dup(fd)
     import fcntl

@@ -49,7 +49,7 @@ _log = logging.getLogger(__name__)
 
 
 class Handler(Protocol):
-    """A method: checks the params and returns encoded JSON, or an awaitable of it."""
+    """A callable that implements one RPC method and returns encoded JSON, or an awaitable of it."""
 
     @property
     def early(self) -> bool:
@@ -106,11 +106,11 @@ class Dispatcher:
 
     @property
     def has_room(self) -> bool:
-        """Return whether another frame may be received."""
+        """Return whether pending requests use little enough memory for another frame to be read."""
         return self._held_bytes < MAX_HELD_BYTES
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bounds: name -> (used, limit)."""
+        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
         return {
             "requests_executing": (self._executing, MAX_EXECUTING),
             "requests_waiting": (len(self._waiting), MAX_WAITING),
@@ -118,7 +118,7 @@ class Dispatcher:
         }
 
     async def idle(self) -> None:
-        """Wait until no request executes or waits."""
+        """Wait until no request is running or queued."""
         await self._idle.wait()
 
     def receive(self, frame: Frame) -> None:
@@ -141,7 +141,8 @@ class Dispatcher:
     def pump(self) -> None:
         """Start as many waiting requests as the limits allow. Call it when ``may_start`` may have changed."""
         if self._is_pumping or not self._waiting:
-            # Refusing a request in the loop below calls pump() again, which could recurse 256 levels deep.
+            # The `_is_pumping` check prevents deep recursion: each request that the loop below
+            # refuses calls pump() again.
             return
         self._is_pumping = True
         while self._waiting and self._executing < MAX_EXECUTING and self._may_start():
@@ -149,7 +150,7 @@ class Dispatcher:
         self._is_pumping = False
 
     def cancel_all(self, but: Call | None = None) -> None:
-        """Cancel all executing and waiting requests except ``but``; each of them is still answered."""
+        """Cancel all running and queued requests except the call ``but``. Each still gets a response."""
         for request in tuple(self._requests):
             if request.call is not but:
                 self._cancel(request)
@@ -157,7 +158,7 @@ class Dispatcher:
     # --- Validating and admitting incoming messages
 
     def _reject(self, frame: Frame, error: ParseError) -> None:
-        """Answer an unreadable frame, under the ids of its requests if they can be recovered."""
+        """Send a parse error for ``frame``, using the frame's request ids if they can be recovered."""
         ids = recover_ids(frame)
         if not isinstance(ids, list):
             self._send(self._failure(ids, error))
@@ -222,7 +223,7 @@ class Dispatcher:
     # --- Running requests and sending their responses
 
     def _track(self, request: _Request) -> None:
-        """Register a request that is not answered at once; ``_finish`` removes it."""
+        """Register a request as pending until ``_finish`` sends its response."""
         self._requests.add(request)
         self._idle.clear()
         self._held_bytes += request.size
@@ -230,7 +231,8 @@ class Dispatcher:
             self._by_id[request.key] = request
 
     def _start(self, request: _Request) -> None:
-        # Check again, because the server's state may have changed while the request was queued.
+        # Check again that the method is available, because the server's state may have changed while the
+        # request was queued.
         error = self._refuse(request.handler)
         if error is not None:
             return self._finish(request, error)
@@ -244,7 +246,8 @@ class Dispatcher:
         request.task = task
 
     def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        # Cancellation is answered here, because a task can be cancelled before its coroutine starts.
+        # The `cancelled` error is sent from this done callback, because a task that is cancelled before it
+        # starts never runs its coroutine.
         if task.cancelled():
             return self._finish(request, Cancelled("request was cancelled"))
         exc = task.exception()
@@ -301,7 +304,7 @@ class _Reply(Protocol):
 
 
 def _unheard(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
-    """Complete a notification, which gets no answer."""
+    """Discard the response body and call ``reply``, because JSON-RPC notifications get no response."""
     reply(None, calls)
 
 
@@ -311,10 +314,10 @@ def _key(call: Call) -> tuple[type, Id] | None:
 
 
 class _Request:
-    """One request or notification that is not answered at once."""
+    """A pending JSON-RPC request or notification: it is queued, or running in a task."""
 
-    # The task to cancel: at first our own, later the task in which jsonrpcserver runs the method. The two
-    # have different result types, hence Any.
+    # Cancelling the request cancels this task. It is first the dispatcher's task, and later the inner task in
+    # which jsonrpcserver runs the method. Their result types differ, hence Any.
     task: asyncio.Task[Any] | None = None
     has_begun = False  # True once the method's code has started to run
     is_executing = False
@@ -332,7 +335,10 @@ class _Request:
 
 
 class _Batch:
-    """Collects the answers of a batch in the order of its requests, and sends one array or nothing."""
+    """Collects a batch's responses and sends them as one array, in request order.
+
+    Nothing is sent if the batch produces no response.
+    """
 
     def __init__(self, size: int, reply: _Reply) -> None:
         self._bodies: list[bytes | None] = [None] * size

@@ -25,7 +25,9 @@ class PastEvent(NamedTuple):
     seq: int
     counts: int
     tail: bytes
-    bytes: int  # the size that counts towards the queue's byte limit; 0 for a `lagged` event
+    # This size counts towards the queue's byte limit. It is 0 for a `lagged` event, which only reports
+    # dropped events.
+    bytes: int
 
 
 class EventHistory:
@@ -34,7 +36,8 @@ class EventHistory:
     __slots__ = ("_count", "_pieces", "bytes")
 
     def __init__(self, told: Iterable[PastEvent] = ()) -> None:
-        self._pieces: deque[bytearray] = deque()  # buffers of packed events; each holds at least one
+        # Events are packed back to back into these buffers. No buffer is ever empty.
+        self._pieces: deque[bytearray] = deque()
         self._count = 0
         self.bytes = 0
         for one in told:

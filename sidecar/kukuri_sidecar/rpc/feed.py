@@ -30,7 +30,8 @@ MAX_BYTES = 8 << 20  # maximum size of the events of all subscriptions, includin
 # of further topics are tracked as if they had no topic.
 MAX_TOPICS = 256
 MERGE_S = 1.0  # minimum interval between two state events about the same node, peer or topic
-# State events are throttled for at most this many peers and topics; any further ones are sent unthrottled.
+# At most this many peers and topics have their state-change events throttled. Events about any other peer or
+# topic are sent at once.
 MAX_STATES = 4096
 MAX_MISSED_TOPICS = 1024  # maximum number of topics whose dropped events are counted for `topic.list`
 
@@ -59,7 +60,7 @@ class Feed:
         self._subscriptions: dict[int, _Subscription] = {}
         self._last_number = 0
         self._turn = 0
-        # Throttling state by (event type, peer or topic id). The entry that expires first comes first.
+        # Maps (event type, peer or topic id) to its throttling state, in order of expiry.
         self._states: dict[tuple[str, str], _State] = {}
         self._held = 0
         self._missed: dict[str, int] = {}
@@ -77,7 +78,7 @@ class Feed:
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
-        """Create a subscription; its events are numbered from now on, but held back until ``release``."""
+        """Create a subscription and return its number. Its events are queued until ``release`` is called."""
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             raise LimitReached(
                 f"{MAX_SUBSCRIPTIONS} subscriptions at most",
@@ -110,7 +111,10 @@ class Feed:
             self._wake()
 
     def unsubscribe(self, number: int) -> tuple[int, int]:
-        """End a subscription. Return its last seq and how many events were neither sent nor reported lost."""
+        """End a subscription and return (last sequence number, number of undelivered events).
+
+        Dropped events that were already reported to the application do not count as undelivered.
+        """
         subscription = self._require(number)
         del self._subscriptions[number]
         return subscription.last_seq, subscription.untold
@@ -157,7 +161,7 @@ class Feed:
         return None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bounds: name -> (used, limit)."""
+        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
         rings = self._subscriptions.values()
         return {
             "subscriptions": (len(rings), MAX_SUBSCRIPTIONS),
@@ -179,14 +183,18 @@ class Feed:
         return subscription
 
     def _hold(self, event: events.Event, key_field: str, now: float, ts_ms: int) -> bool:
-        """Throttle state events to one per second per node, peer or topic; return True if this is delayed."""
+        """Delay a state-change event if necessary, and return whether it was delayed.
+
+        Each node, peer or topic gets at most one such event per second.
+        """
         key = (_TYPE[type(event)], getattr(event, key_field) if key_field else "")
         state = self._states.get(key)
         if state is not None and now < state.free_at:
             self._held += state.event is None
             state.event, state.ts_ms = event, ts_ms
             return True
-        # The new event supersedes a delayed event that is due but was not queued yet.
+        # An older event for this key is still waiting although its delay is over. Discard it, because the new
+        # event has the current state.
         if state is not None and state.event is not None:
             self._held -= 1
         self._states.pop(key, None)
@@ -309,7 +317,8 @@ class _Subscription:
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
         self._again: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
-        # A `lagged` event that reports what ``resume`` could not replay. It is sent before all other events.
+        # If ``resume`` asks for events that are no longer stored, this `lagged` event tells the application
+        # how many it missed. It is sent before all other events.
         self._gone: PastEvent | None = None
 
     @property
@@ -327,11 +336,11 @@ class _Subscription:
 
     @property
     def can_lose(self) -> bool:
-        """Whether the queue has an event that may be dropped; events queued for replay may not."""
+        """Whether an event can be dropped to make room. Events queued for replay are never dropped."""
         return self.length > len(self._again)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
-        """Queue everything after ``after_seq`` again."""
+        """Queue the stored events with a sequence number above ``after_seq`` to be sent again."""
         told = [*self.told, *self._again]
         self.length -= len(self._again)
         self.bytes -= sum(one.bytes for one in self._again)
@@ -389,14 +398,15 @@ class _Subscription:
         self.bytes -= len(tail or b"") + _HEADER_BYTES
         if bucket.lagged_seq is None:
             bucket.lagged_seq, bucket.lagged_ts_ms = seq, ts_ms
-            self._entries[seq] = (bucket, None)  # the `lagged` event will be sent with this seq
+            # None reserves the dropped event's place for the `lagged` event that reports the loss.
+            self._entries[seq] = (bucket, None)
         else:
             del self._entries[seq]
         bucket.missed += 1
         return bucket.topic_id
 
     def take(self) -> bytes | None:
-        """Remove the oldest entry and return it as JSON; None when there is none, or before ``release``."""
+        """Dequeue the next event as JSON. Return None if the queue is empty or delivery has not started."""
         if not self.is_released:
             return None
         if self._gone:
@@ -410,8 +420,9 @@ class _Subscription:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # next(iter()) must skip the dict's deleted slots, but that takes only 2 us on average and is bounded
-        # by the dict's size. Counting up from the last sent seq would get slower with every dropped event.
+        # Take the oldest entry. next(iter()) scans past the dict's deleted slots, but that takes only 2 us on
+        # average and is bounded by the dict's size. The alternative, trying each sequence number after the
+        # last one sent, would get slower with every dropped event.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0
@@ -420,7 +431,8 @@ class _Subscription:
             tail = b'"ts_ms":%d,%b}' % (bucket.lagged_ts_ms, _encoder.encode(_lagged(bucket))[1:])
             bucket.lagged_seq, bucket.missed = None, 0
         else:
-            bucket.seqs.popleft()  # this removes ``seq``, because the bucket is in seq order too
+            # The oldest event of the whole queue is also the oldest event of its topic's bucket.
+            bucket.seqs.popleft()
             size = len(tail) + _HEADER_BYTES
             self.length -= 1
             self.bytes -= size
@@ -435,7 +447,7 @@ def _lagged(bucket: _Bucket) -> events.LaggedEvent:
 
 
 def _matches(patterns: list[str] | None, kind: str) -> bool:
-    """Return whether a filter matches an event type; without a filter, all but `log` match."""
+    """Return whether event type ``kind`` matches ``patterns``. None matches every type except `log`."""
     if patterns is None:
         return kind != "log"
     return any(

@@ -13,7 +13,8 @@ from typing import Final, Literal, NamedTuple
 MAX_FRAME_BYTES = 1 << 20  # the limit applies to the JSON body, not counting the newline or the header
 # Real headers take about 30 bytes. Exceeding this limit is fatal, because the next frame cannot be located.
 MAX_HEADER_BYTES = 4096
-END_BYTES = 512  # This much is kept of each end of an oversize frame, to find the request id.
+# This many bytes are kept from the start and from the end of an oversized frame, to find its request id.
+END_BYTES = 512
 
 Framing = Literal["ndjson", "lsp"]
 
@@ -29,13 +30,13 @@ class FramingFault(Enum):
 
 
 class OversizeFrame(NamedTuple):
-    """The first and the last bytes of a frame over the limit."""
+    """The first and the last bytes of a frame that exceeds the size limit."""
 
     head: bytes = b""
     tail: bytes = b""
 
     def extended(self, data: bytes | bytearray) -> OversizeFrame:
-        """Return the ends of the frame after ``data`` is appended to it."""
+        """Return a copy whose ``head`` and ``tail`` account for ``data``, the next bytes of the frame."""
         head, tail = self.head + data[:END_BYTES], self.tail + data[-END_BYTES:]
         return OversizeFrame(head[:END_BYTES], tail[-END_BYTES:])
 
@@ -65,12 +66,13 @@ class Framer:
         self._bom_possible = True
         self._started = False
         self._broken = False
-        self._skipping: OversizeFrame | None = None  # the frame that is being discarded
+        # While an oversized frame is being discarded, this holds its first and last bytes.
+        self._skipping: OversizeFrame | None = None
         self._body_bytes: int | None = None  # the Content-Length of the frame being read, once it is known
         self._skip_bytes = 0  # bytes of an oversized Content-Length frame that are still to be discarded
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Add input and return the frames that are complete; after BROKEN there are no more."""
+        """Add input and return the completed frames. No frame follows a ``FramingFault.BROKEN``."""
         if not self._started:
             self._buffer += data
             if not self._start():
@@ -80,7 +82,7 @@ class Framer:
         return self._headers(data) if self.framing == "lsp" else self._lines(data)
 
     def wrap(self, body: bytes) -> bytes:
-        """Return ``body`` as a frame."""
+        """Frame ``body`` for output, with a Content-Length header or a trailing newline."""
         if self.framing == "lsp":
             return b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         return body + b"\n"

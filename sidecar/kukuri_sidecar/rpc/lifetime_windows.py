@@ -15,8 +15,8 @@ assert sys.platform == "win32"  # noqa: S101 - makes mypy skip this module on ot
 
 PARENT_GONE = "parent gone"
 CONSOLE_EVENTS = {0: "Ctrl-C", 1: "Ctrl-Break", 2: "console closed", 5: "logged off", 6: "system shuts down"}
-# Console events up to this number come from the keyboard. After any higher event, Windows kills the process
-# as soon as the handler returns, or after 5 s.
+# Event codes up to this value are key presses (Ctrl-C, Ctrl-Break). For higher codes, Windows kills the
+# process as soon as the handler returns, or after 5 s.
 LAST_OF_KEYS = 1
 SYNCHRONIZE, QUERY_LIMITED_INFORMATION = 0x10_0000, 0x1000
 ERROR_INVALID_PARAMETER = 87  # OpenProcess fails with this code if the process does not exist
@@ -67,7 +67,8 @@ def _outlives_parent(pid: int) -> bool:
         process = _winapi.OpenProcess(SYNCHRONIZE | QUERY_LIMITED_INFORMATION, False, pid)
     except OSError as exc:
         return exc.winerror == ERROR_INVALID_PARAMETER
-    # A process that is younger than ours cannot be the parent: the parent is dead and its pid was reused.
+    # Wait only if the process is not younger than ours. A younger process has merely reused the pid of our
+    # parent, which must therefore have exited.
     if _made_at(process) <= _made_at(_winapi.GetCurrentProcess()):
         _winapi.WaitForSingleObject(process, _winapi.INFINITE)
     return True

@@ -97,7 +97,7 @@ class StderrWriter:
         threading.Thread(target=self._run, name="stderr", daemon=True).start()
 
     def write(self, line: bytes) -> None:
-        """Queue one line, or count it as dropped."""
+        """Queue a line for stderr. If the queue is full or stderr is closed, drop the line and count it."""
         with self._state:
             if self._closed or len(self._waiting) >= MAX_WAITING_LINES:
                 self._dropped += 1
@@ -139,7 +139,8 @@ class StderrWriter:
         while view:
             try:
                 view = view[os.write(self._fd, view) :]
-            except BlockingIOError:  # after 2>&1, stderr shares the O_NONBLOCK of stdout
+            except BlockingIOError:
+                # With 2>&1, stderr shares stdout's non-blocking pipe, so wait until the pipe is writable.
                 if sys.platform == "win32":
                     raise
                 poll = select.poll()
@@ -174,14 +175,14 @@ class LogHandler(logging.Handler):
             logging.getLogger(f"{ROOT}.{module}").setLevel(name.upper())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bounds: name -> (used, limit)."""
+        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
         return {
             "log_lines": (len(self.ring), MAX_LINES),
             "stderr_lines": (len(self.stderr), MAX_WAITING_LINES),
         }
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Process one record. Of a repeated line, only the 1st, 10th, 100th … occurrence is written."""
+        """Log a record. A repeating line is written to stderr only the 1st, 10th, 100th … time."""
         kept = self.ring.add(_line(record))
         if _is_power_of_ten(kept.repeated):
             traceback = logging.Formatter().formatException(record.exc_info) if record.exc_info else None

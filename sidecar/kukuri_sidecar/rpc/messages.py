@@ -16,12 +16,13 @@ from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault, Ove
 MAX_DEPTH = 32
 MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit into int64 or uint64
 
-# The types allowed for a request id. They are compared exactly, because bool is a subclass of int.
+# A request id must have exactly one of these types. isinstance() would wrongly accept a bool as an int.
 _IDS = (int, str, float, type(None))
 _PARAMS = (dict, list)
 _encoder = msgspec.json.Encoder()
 _OFFSET = re.compile(r"\(byte (\d+)\)")
-# These patterns find a top-level "id" with only scalar members between it and one end of the frame.
+# These patterns find the request id in the first or last bytes of an oversized frame. To avoid matching a
+# nested "id", they allow only scalar members between the id and the outer brace.
 _SCALAR = rb'\s*(?:"(?:[^"\\]|\\.)*"|[-+.\w]+)\s*'
 _ID_IN_HEAD = rb'\A\s*\{(?:%b:%b,)*?\s*"id"\s*:(%b)[,}]' % (_SCALAR, _SCALAR, _SCALAR)
 _ID_IN_TAIL = rb',\s*"id"\s*:(%b)(?:,%b:%b)*\}\s*\Z' % (_SCALAR, _SCALAR, _SCALAR)
@@ -69,7 +70,8 @@ def id_of(message: object) -> Id:
 
 def recover_ids(frame: Frame) -> Id | list[Id]:
     """Return the request id of a frame that ``parse`` rejected, or the ids of a batch; None if unknown."""
-    # Unlike msgspec, this parser accepts lone surrogates and NaN. It is imported late to keep start-up fast.
+    # Unlike msgspec, the json module accepts lone surrogates and NaN. It is imported here to keep
+    # start-up fast.
     import json
 
     if isinstance(frame, FramingFault):
@@ -81,7 +83,9 @@ def recover_ids(frame: Frame) -> Id | list[Id]:
         message = json.loads(frame.decode(errors="surrogateescape"))
     except json.JSONDecodeError:
         return None
-    except (RecursionError, ValueError):  # The nesting or an integer is too much for this parser as well.
+    except (RecursionError, ValueError):
+        # The nesting is too deep or an integer too long to parse, so search for the id with the regular
+        # expressions that are used for oversized frames.
         return recover_ids(OversizeFrame().extended(frame))
     if not isinstance(message, list):
         return _parse_id(json.dumps(id_of(message)).encode())
@@ -96,12 +100,12 @@ def _parse_id(text: bytes) -> Id:
 
 
 def answer(request_id: Id, result: Raw) -> bytes:
-    """Encode a result."""
+    """Encode a JSON-RPC success response."""
     return b'{"jsonrpc":"2.0","id":%b,"result":%b}' % (_encoder.encode(request_id), result)
 
 
 def failure(request_id: Id, error: SidecarError) -> bytes:
-    """Encode an error with `kind`, `retryable` and `details`."""
+    """Encode a JSON-RPC error response, whose `data` holds `kind`, `retryable` and `details`."""
     body = {
         "code": error.code,
         "message": error.message,

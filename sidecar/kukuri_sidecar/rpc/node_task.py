@@ -46,7 +46,7 @@ def load() -> None:
 
 
 class NodeTask:
-    """Owner of at most one node. ``on_crash`` is called when the node ends without being stopped."""
+    """Starts and stops the node. ``on_crash`` is called if the node's task ends unexpectedly."""
 
     def __init__(self, on_crash: Callable[[], None]) -> None:
         self.node: Node | None = None

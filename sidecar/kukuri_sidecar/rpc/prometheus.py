@@ -19,7 +19,7 @@ MS_PER_S = 1000
 
 
 class _Field(NamedTuple):
-    """One field of a metrics struct. ``kind`` is "counter" or "gauge", or empty for any other field."""
+    """One field of a metrics struct. ``kind`` is "counter", "gauge", or "" if the field is neither."""
 
     name: str
     kind: str

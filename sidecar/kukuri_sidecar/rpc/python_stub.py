@@ -80,7 +80,9 @@ def _type(schema: Json) -> str:
         if union in schema:
             return " | ".join(dict.fromkeys(_type(part) for part in schema[union]))
     if "allOf" in schema:
-        return _type(schema["allOf"][-1])  # skip the header part: each struct already inherits from it
+        # `allOf` is [common event fields, union of event structs]. The union alone is enough, because each
+        # generated struct inherits the common fields.
+        return _type(schema["allOf"][-1])
     kind = schema.get("type")
     if isinstance(kind, list):
         return " | ".join(_PRIMITIVES[one] for one in kind)

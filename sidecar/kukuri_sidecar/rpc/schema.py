@@ -29,8 +29,8 @@ PREPARED = Path(__file__).with_name("openrpc.json")  # this pre-generated file e
 
 Json = dict[str, Any]  # a JSON Schema object, whose values can be any JSON
 
-# Every method can fail with these errors, except that NotInitialized applies only to methods that need the
-# node.
+# Any method can fail with these errors. The exception is NotInitialized, which never comes from methods that
+# work before `initialize`.
 COMMON_ERRORS: tuple[type[SidecarError], ...] = (
     errors.ParseError,
     errors.InvalidRequest,

@@ -25,7 +25,7 @@ class StdoutQueue:
 
     @property
     def has_room(self) -> bool:
-        """Return whether more requests may be read."""
+        """Return whether the queued responses are below their size limit, so more requests may be read."""
         return self._answer_bytes < MAX_ANSWER_BYTES
 
     @property
@@ -39,11 +39,11 @@ class StdoutQueue:
         return self._answer_bytes + self._feed.queued_bytes
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the usage of the bound: name -> (used, limit)."""
+        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
         return {"answer_bytes": (self._answer_bytes, MAX_ANSWER_BYTES)}
 
     def answer(self, body: bytes) -> None:
-        """Queue an answer."""
+        """Queue an encoded JSON-RPC response for stdout."""
         self._answers.append(body)
         self._answer_bytes += len(body)
         self._wake()

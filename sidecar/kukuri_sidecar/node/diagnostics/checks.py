@@ -28,10 +28,11 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-# The tolerated clock skew is below the 90 s for which signed messages are valid, and well above the 1 s
-# resolution of HTTP dates.
+# Our clock may differ from a server's by this much. The value is below the 90 s for which signed messages are
+# valid, and well above the 1 s resolution of HTTP dates.
 MAX_SKEW_S = 60.0
-# If two clocks differ by more than this, the slower side refuses the signed messages of the faster side.
+# If two peers' clocks differ by more than this, the peer whose clock is behind rejects the other's signed
+# messages as dated in the future.
 MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
 # Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
@@ -42,7 +43,7 @@ HEARD = (Reach.ANSWERED, Reach.ODD, Reach.REFUSED)
 
 @dataclass(frozen=True, slots=True)
 class CheckVerdict:
-    """Answer of one check; ``advice_id`` is a key of ``ADVICE``."""
+    """Result of one diagnostic check. ``advice_id`` selects a text for the user from ``ADVICE``."""
 
     status: Status
     evidence: str
@@ -149,7 +150,10 @@ def dns_resolver(found: Found) -> CheckVerdict:
 
 
 def identity_unique(found: Found) -> CheckVerdict:
-    """Check whether two processes use one endpoint id. For our own id we have only the word of peers."""
+    """Check whether two processes share an endpoint id, either ours or a peer's.
+
+    We cannot detect a duplicate of our own id directly, so we rely on reports from peers.
+    """
     now = found.now
     if now.copy_reports:
         evidence = f"{_count(now.copy_reports, 'peer')} reported a second process with our endpoint id"
@@ -198,7 +202,7 @@ def port_conflict(found: Found) -> CheckVerdict:
 
 
 def messages(found: Found) -> CheckVerdict:
-    """Check that messages flow, including those between the application and the sidecar."""
+    """Warn if the application publishes messages too fast or reads its events too slowly."""
     component = found.now.components.messages
     if component.last_error == RateLimited.kind:
         return CheckVerdict("warn", component.detail, "publishes_too_fast")
@@ -231,7 +235,8 @@ def bootstrap_each(found: Found) -> CheckVerdict:
             return _skipped(reason)
     # Ignore dial errors that another check reports; the `limits` check reports LimitReached.
     known = {LimitReached.kind}
-    # The `local.multicast` check reports the missing permission, so ignore the dial errors it causes.
+    # If macOS denies local network access, dials fail with Offline. Ignore those errors, because the
+    # `local.multicast` check reports their cause.
     if found.now.is_local_network_forbidden:
         known.add(Offline.kind)
     failures = [peer.error for peer in found.peers if peer.error and not peer.has_other_alpn]
@@ -376,7 +381,7 @@ def local_multicast(found: Found) -> CheckVerdict:
     return CheckVerdict("ok", component.detail)
 
 
-# --- being found -----------------------------------------------------------------------------------------
+# --- inbound reachability --------------------------------------------------------------------------------
 
 
 def nat_type(found: Found) -> CheckVerdict:
@@ -476,7 +481,7 @@ def _is_failing(verdict: CheckVerdict) -> bool:
 
 
 def _lonely(now: Snapshot) -> bool:
-    """Return whether a topic has found no peer."""
+    """Return whether we have no gossip neighbour in some topic, although the first join attempt is over."""
     return any(topic.state is TopicState.ISOLATED for topic in now.topics)
 
 

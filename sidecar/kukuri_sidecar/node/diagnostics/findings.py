@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 
 class Reach(StrEnum):
-    """Outcome of a query, from best to worst."""
+    """Outcome of probing a host. The members are ordered from best to worst."""
 
     ANSWERED = "answered"
     ODD = "answered nonsense"
@@ -96,7 +96,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """State of the node that is known without sending anything."""
+    """The node's current state as the diagnostic checks see it, collected without any network traffic."""
 
     config: Config
     components: Components
@@ -117,7 +117,7 @@ class Snapshot:
     is_multicast_port_taken: bool = False
     is_local_network_forbidden: bool = False  # True if macOS denies this app access to the local network.
     is_port_mapped: bool = False  # the router forwards a port to us
-    # How far our clock is ahead of the clock of each connected sidecar that has told its time.
+    # Has one entry per connected peer that reported its time: the seconds by which our clock is ahead.
     ahead_of_peers_s: tuple[float, ...] = ()
     copy_reports: int = 0  # Number of peers that recently reported a second process with our endpoint id.
     copied_peers: int = 0  # Number of peers whose endpoint id we recently saw in two processes.

@@ -34,7 +34,9 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MutableItem
 from kukuri_sidecar.wire.pkarr import SignedPacket, packet_from_item
 
-BOOTSTRAP_PATIENCE_S = 3.0  # right after the start the routing table is empty: retry this long before failing
+# A lookup that no node answers is retried for this long, because the routing table is still empty
+# right after start-up.
+BOOTSTRAP_PATIENCE_S = 3.0
 BOOTSTRAP_PAUSE_S = 0.25
 
 
@@ -121,10 +123,13 @@ class DhtRecords:
         _check(reports)
         writes = [report.write for report in reports if report.write]
         is_stored = any(write.outcome is WriteOutcome.STORED for write in writes)
-        # Readers take the highest sequence number, so a newer record on a single node hides ours.
+        # A newer record under our key, even on a single DHT node, hides the record just written, because
+        # readers pick the highest sequence number.
         is_hidden = self._last_us > item.seq
         if is_hidden or (not is_stored and any(write.conflicts or write.not_most_recent for write in writes)):
-            self._record = None  # the nodes hold another record: sign ours with a higher sequence number
+            # DHT nodes hold a conflicting record. Drop our cached packet, so that the next attempt signs a
+            # new packet with a higher sequence number.
+            self._record = None
         return sum(write.stored for write in writes), is_stored and not is_hidden
 
     def _packet(self, data: EndpointData) -> SignedPacket:

@@ -42,7 +42,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 RequestId = str | int | None
 
-# Withdrawing our record may take this long, because a disabled source must stop sending within one second.
+# Withdrawing our record from a source that was just disabled times out after this long, because all traffic
+# to that source must stop within one second.
 WITHDRAW_TIMEOUT_S = 0.8
 # A failed source (network down, port in use) is restarted with a backoff between these two delays.
 RESTART_MIN_S = 1.0
@@ -68,7 +69,7 @@ class Recipe(Protocol):
 
 
 class Source(Struct, frozen=True):
-    """One discovery source as configured. With ``publishing``, our record is published there too."""
+    """A configured discovery source. If ``publishing`` is set, we also publish our addresses to it."""
 
     make: Recipe
     publishing: Publishing | None = None

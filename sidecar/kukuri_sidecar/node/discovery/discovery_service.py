@@ -68,7 +68,7 @@ class DiscoveryService(Discovery, Service):
             await super().run(task_status=task_status)
 
     def configure(self, config: Config) -> None:
-        """Start, stop or replace sources; unchanged ones keep running."""
+        """Start, stop or replace discovery sources to match the new configuration."""
         self._select_sources()
 
     def network_changed(self, change: NetworkChange) -> None:
@@ -90,7 +90,7 @@ class DiscoveryService(Discovery, Service):
 
     @property
     def local_network(self) -> LocalNetwork | None:
-        """The source for the local network, if it is enabled."""
+        """The mDNS discovery source, or None if it is disabled."""
         return cast("LocalNetwork | None", self.provider("local"))
 
     def _select_sources(self) -> None:

@@ -72,7 +72,10 @@ class DnsRecords:
         return Disclosure(seen)
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the answer for each origin. Raises RateLimited, and DnsFailure when every query failed."""
+        """Yield the endpoint's addresses from each configured DNS domain as the responses arrive.
+
+        Raises RateLimited if we exceed our own lookup rate, and DnsFailure if every query fails.
+        """
         now = anyio.current_time()
         if not self._pace.take(now):
             wait_ms = round(1000 * self._pace.wait_s(now))

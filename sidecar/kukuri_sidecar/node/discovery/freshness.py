@@ -28,7 +28,7 @@ class Freshness:
         self._newest: dict[EndpointId, dict[str, int]] = {}
 
     def restore(self, known: Iterable[tuple[EndpointId, int]]) -> None:
-        """Load the timestamps saved by the previous run, given least recently seen endpoint first."""
+        """Load the previous run's timestamps. ``known`` must list the least recently seen endpoint first."""
         for endpoint_id, timestamp_us in known:
             self.admit(endpoint_id, timestamp_us, "")
 

@@ -116,7 +116,7 @@ class LocalNetwork:
             self._multicast.close()
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the endpoint's record, then each update within ``PATIENCE_S``."""
+        """Query mDNS for the endpoint, and yield its record and any updates for ``PATIENCE_S`` seconds."""
         until = anyio.current_time() + PATIENCE_S
         self._feed(Look(endpoint_id))
         last: LocalRecord | None = None
@@ -146,7 +146,10 @@ class LocalNetwork:
         return self._reached
 
     def facts(self) -> LocalFacts:
-        """Report whether multicast can be sent and received; our own datagrams are received too."""
+        """Return the number of multicast interfaces, the number of messages received, and any error.
+
+        The message count includes our own looped-back messages.
+        """
         error = Offline.kind if self._multicast.last_error else None
         return LocalFacts(len(self._multicast.links), self._core.counters.received, error)
 

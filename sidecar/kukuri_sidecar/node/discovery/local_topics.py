@@ -30,7 +30,10 @@ class LocalTopics(Protocol):
         """Return the tags that stand for our topics in our mDNS record."""
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
-        """Handle a new or changed endpoint; ``tags`` is None for a plain iroh node."""
+        """Process an endpoint's new or changed mDNS record.
+
+        ``tags`` identify the endpoint's topics. It is None for a plain iroh node, which announces no topics.
+        """
 
     def gone(self, endpoint_id: EndpointId) -> None:
         """Forget an endpoint that has left."""

@@ -37,7 +37,8 @@ KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a record after this time
 # Pause this long after a 429 without a usable Retry-After; iroh-dns-server allows another write by then.
 PAUSE_S = 4.0
 MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
-# Once a relay has been seen to serve our record, writes within this time are not read back, to save requests.
+# A PUT is normally verified with a GET. After a successful verification, the GET is skipped for this long to
+# save requests.
 VERIFIED_S = 60.0
 
 
@@ -178,7 +179,7 @@ class _Relay:
         await self._client.close()
 
     async def get(self, endpoint_id: EndpointId) -> SignedPacket | None:
-        """Return the relay's record, or None. Raises RelayUnavailable for an invalid answer."""
+        """Fetch the endpoint's record, or None on a 404. Raises RelayUnavailable for an invalid response."""
         answer = await self._request("GET", endpoint_id)
         if answer.status == HTTPStatus.NOT_FOUND:
             return None
@@ -249,7 +250,7 @@ class _Relay:
 
 
 def _seconds(retry_after: str) -> float:
-    """Parse a Retry-After header in seconds; anything else (a date, nothing) gives ``PAUSE_S``."""
+    """Return the seconds to pause for a Retry-After header, or ``PAUSE_S`` if it is not a number."""
     if retry_after.isascii() and retry_after.isdigit() and len(retry_after) < 10:
         return min(max(float(retry_after), 1.0), MAX_PAUSE_S)
     return PAUSE_S

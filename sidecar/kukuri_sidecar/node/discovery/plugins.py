@@ -79,7 +79,8 @@ class Plugin:
                 self._registry.register(self._name, kinds, ask)
                 _log.info("%s answers", self._name)
                 await anyio.sleep_forever()
-        except Exception:  # a plugin's bug ends only the plugin
+        except Exception:
+            # Catch everything, because a bug in a plugin must not stop the node.
             _log.exception("%s cannot be used", self._name)
             self._registry.unregister(self._name)
         finally:
@@ -113,7 +114,8 @@ class Plugin:
         """Handle a request in the plugin's event loop; pass results to the node's loop for validation."""
         from_thread.run_sync(self._has_begun, token=ours)
         if isinstance(provider, Sink) and asked.kind == "publish":
-            # A request without a ticket publishes empty data, which withdraws our record.
+            # The ticket encodes our addresses. Without a ticket we publish empty data, which
+            # withdraws our record.
             ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()
             await provider.publish(EndpointData(*ours_now))
             return
@@ -124,8 +126,8 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        # The plugin is not hung. Reset the count instead of decrementing it, because requests that timed out
-        # while waiting will never start.
+        # A request has started, so the plugin is not hung. Reset the count of waiting requests instead of
+        # decrementing it, because it includes timed-out requests that will never start.
         self._unheard = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:

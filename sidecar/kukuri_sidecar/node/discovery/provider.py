@@ -1,4 +1,4 @@
-"""Interfaces of discovery sources and sinks, and the filters for addresses that they report."""
+"""Interfaces for looking up and publishing addresses, and filters for the addresses found."""
 
 from __future__ import annotations
 
@@ -14,28 +14,31 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Addresses accepted per endpoint from one source, so that a forged record cannot crowd out real addresses.
+# At most this many addresses are accepted per endpoint from one source, so that a forged record cannot crowd
+# out real addresses.
 MAX_ADDRESSES = 8
-# Relay URLs accepted per endpoint from one source, so that a forged record cannot crowd out real relays.
+# At most this many relay URLs are accepted per endpoint from one source, so that a forged record cannot crowd
+# out real relays.
 MAX_RELAYS = 2
 
 Policy = Literal["auto", "none", "relay", "direct", "all"]
 
-# The shared address space of RFC 6598 counts as one network, because overlay networks use it that way.
+# The carrier-grade NAT range (RFC 6598) is treated as a single local network, because overlay VPNs assign
+# their members addresses from the whole range.
 _SHARED = ipaddress.IPv4Network("100.64.0.0/10")
 
 
 @dataclass(frozen=True, slots=True)
 class Discovered:
-    """What one source reports about one endpoint."""
+    """The addresses and relay URLs that one discovery source found for an endpoint."""
 
     endpoint_id: EndpointId
     addresses: tuple[SocketAddr, ...]
     relay_urls: tuple[str, ...]
     provenance: str
-    """Name of the provider."""
+    """Name of the discovery source that found these addresses, such as ``dht``."""
     updated_at_us: int | None = None
-    """When the endpoint signed this, by its own clock (Unix microseconds)."""
+    """When the endpoint signed its address record, in Unix microseconds by the endpoint's clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,20 +46,20 @@ class Disclosure:
     """What a provider reveals about us and to whom; text for users, shown by ``privacy.describe``."""
 
     observable: str | None
-    """Who learns what when we look up an endpoint."""
+    """A sentence that tells the user which third parties see our lookups, and what they learn."""
     visible_to: str = "anyone"
     """Who can read the record that we publish through this provider."""
     kept_s: float | None = None
-    """How long the record is kept after its last publication; None: unknown."""
+    """Seconds for which our record stays stored after we last published it, or None if unknown."""
     said: EndpointData | None = None
-    """The record's content, parsed from the signed bytes; None if it equals the data given to ``publish``."""
+    """What our signed record actually contains. If None, the data given to ``publish`` is reported."""
 
 
 class DiscoveryProvider(Protocol):
-    """One discovery source. Sources are raced; a failing one does not affect the others.
+    """Looks up endpoint addresses. All providers are queried in parallel and fail independently.
 
-    The constructor opens nothing. One that needs sockets or tasks also implements ``RunnableProvider``;
-    one that can store our record also implements ``Sink``.
+    The constructor must not open sockets. A provider that needs sockets or tasks also implements
+    ``RunnableProvider``. A provider that can store our record also implements ``Sink``.
     """
 
     @property
@@ -73,26 +76,29 @@ class DiscoveryProvider(Protocol):
 
 @runtime_checkable
 class Sink(Protocol):
-    """A place where our own record can be stored."""
+    """A destination to which we can publish our address record, such as the DHT or a pkarr relay."""
 
     @property
     def name(self) -> str:
-        """Name of the sink in the API."""
+        """Name of this publishing destination in the API, such as ``dht``."""
 
     async def publish(self, data: EndpointData) -> int:
-        """Store our record once; return the number of places that hold it. Raises SidecarError.
+        """Publish our address record once and return the number of stored copies. Raises SidecarError.
 
-        Empty data withdraws the earlier record and is passed only if there may be one.
+        Empty ``data`` withdraws our record, and is passed only if a record may have been stored before.
         ``publisher.RecordPublisher`` decides when to publish again.
         """
 
 
 @runtime_checkable
 class Disclosing(Protocol):
-    """A provider that states what it discloses; for any other the worst case is assumed."""
+    """A discovery provider that can describe, for the privacy report, what it reveals about us.
+
+    Providers without this method are assumed to reveal our IP address and our lookups.
+    """
 
     def disclosure(self) -> Disclosure:
-        """Return what the provider discloses at present."""
+        """Return what this provider currently reveals about us, and to whom."""
 
 
 @runtime_checkable
@@ -108,7 +114,7 @@ class RunnableProvider(Protocol):
 
 
 def disclosure_of(provider: DiscoveryProvider | Sink) -> Disclosure:
-    """Return the provider's own disclosure, or the worst case."""
+    """Return what the provider says it reveals about us. If it does not say, assume the worst."""
     if isinstance(provider, Disclosing):
         return provider.disclosure()
     return Disclosure(f"whoever answers by {provider.name} sees our IP address and whom we look for")
@@ -164,7 +170,8 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
         try:
             return _is_public(host) or _network(host) in ours
         except ValueError:
-            return host != "localhost"  # a host name, not an IP address
+            # The host is a name, not an IP address. Every name except localhost is allowed.
+            return host != "localhost"
 
     return tuple(filter(is_good, relay_urls))
 
@@ -182,7 +189,7 @@ def _network(host: str) -> str:
 
 
 def found_event(discovered: Discovered, request_id: str | int | None = None) -> PeerFoundEvent:
-    """Return the event for a result; ``request_id`` is the host's request, if it asked for the search."""
+    """Build the event for a lookup result. ``request_id`` names the RPC request behind the lookup, if any."""
     return PeerFoundEvent(
         endpoint_id=discovered.endpoint_id.hex(),
         source=cast("Source", discovered.provenance),

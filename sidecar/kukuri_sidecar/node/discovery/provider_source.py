@@ -27,7 +27,10 @@ class ProviderSource:
     """Queries all providers in parallel. Results are trusted, so even private addresses are accepted."""
 
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
-        """``keepers`` names the providers that store our addresses; changing them recreates the source."""
+        """``keepers`` names the providers that store our addresses.
+
+        It is a constructor argument so that ``Discovery`` recreates this object when the names change.
+        """
         self._registry = registry
         self._own_id = own_id
         self._keepers = keepers
@@ -87,7 +90,7 @@ class ProviderSource:
 
 
 def ticket_of(own_id: EndpointId, data: EndpointData) -> str | None:
-    """Return a ticket with the addresses that may be shared; None if there are none."""
+    """Encode our id, addresses and relays as an iroh ticket; return None if ``data`` is empty."""
     if not (data.addresses or data.relay_urls):
         return None
     return encode_ticket(EndpointAddr(own_id, data.addresses, data.relay_urls))

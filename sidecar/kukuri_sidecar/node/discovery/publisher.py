@@ -19,15 +19,20 @@ from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 
-DEBOUNCE_MIN_S = 0.5  # addresses change in bursts: publish once, this long after the first change
+# Addresses change in bursts, so publishing waits after the first change, for a random time
+# between these two bounds.
+DEBOUNCE_MIN_S = 0.5
 DEBOUNCE_MAX_S = 1.0
-JITTER = 0.1  # spreads the publications of nodes that started together
+# The republish interval varies by this fraction, so that nodes started together do not publish together.
+JITTER = 0.1
 # The first retry comes soon, because publishing often fails only while the DHT is still bootstrapping.
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 600.0
-PUBLISH_TIMEOUT_S = 60.0  # a put on the public DHT takes 2 to 10 s
+# This timeout is generous: storing a record on the public DHT takes 2 to 10 s.
+PUBLISH_TIMEOUT_S = 60.0
 
-NOTHING_SENT = (Offline.kind, LimitReached.kind)  # errors that occur before anything is sent
+# If publishing fails with one of these error kinds, our record has not been sent to anyone.
+NOTHING_SENT = (Offline.kind, LimitReached.kind)
 
 OwnData = Callable[[Policy], EndpointData]
 
@@ -35,7 +40,10 @@ _log = logging.getLogger(__name__)
 
 
 class Publication(Struct, frozen=True):
-    """Result of one publication. ``error`` is an error kind; ``next_at_ms`` is None if no next one is due."""
+    """Result of one attempt to publish our address record.
+
+    ``error`` is the error kind if it failed. ``next_at_ms`` is the time of the next attempt, if scheduled.
+    """
 
     sink: str
     ok: bool
@@ -49,12 +57,17 @@ class Publishing(Struct, frozen=True):
 
     policy: Policy
     interval_s: float
-    # If True, changes are published without debouncing; meant for sinks where that costs one datagram.
+    # If True, address changes are published at once, without debouncing. This suits mDNS, where publishing
+    # costs only one datagram.
     is_urgent: bool = False
 
 
 class SinkDisclosure(Struct, frozen=True):
-    """What one sink discloses. ``effective`` is the narrowest policy that covers our current addresses."""
+    """The privacy report's entry for one destination of our address record, such as the DHT.
+
+    ``policy`` is the configured choice of address types to publish. ``effective`` names the types that this
+    choice yields with our current addresses.
+    """
 
     sink: str
     policy: Policy
@@ -67,7 +80,10 @@ class SinkDisclosure(Struct, frozen=True):
 
 
 class RecordPublisher:
-    """Decides when to publish our record to one sink. ``own_data(policy)`` returns the data, maybe empty."""
+    """Schedules the publishing of our address record to one destination (``sink``), such as the DHT.
+
+    ``own_data(policy)`` returns the addresses and relays to publish, which may be none.
+    """
 
     def __init__(
         self,
@@ -85,7 +101,8 @@ class RecordPublisher:
         self._emit = emit
         self._rng = rng
         self._instants = instants
-        self._published = EndpointData()  # data last passed to the sink, successfully or not
+        # This is the data of our last attempt to publish, even if that attempt failed.
+        self._published = EndpointData()
         # True while the sink may hold a record of ours, which we would have to withdraw.
         self._is_there = False
         # The last data that went out to the network, and its send time in Unix milliseconds.
@@ -98,7 +115,7 @@ class RecordPublisher:
 
     @property
     def name(self) -> str:
-        """The sink's name."""
+        """The name of the destination that we publish to, such as ``dht``."""
         return self._sink.name
 
     async def run(self) -> None:
@@ -115,7 +132,7 @@ class RecordPublisher:
                 event.set()
 
     def disclosed(self) -> SinkDisclosure:
-        """Return what the sink knows about us, judged by what was sent to it."""
+        """Return, for the privacy report, what we last published to this destination and who can read it."""
         disclosure = disclosure_of(self._sink)
         policy = self._publishing.policy
         data, sent_ms = self._sent or (None, None)
@@ -130,7 +147,7 @@ class RecordPublisher:
         )
 
     def changed(self) -> None:
-        """Publish within a second if our data has changed: the new record replaces the old addresses."""
+        """Schedule publishing within a second if our addresses differ from those last published."""
         if self._own_data(self._publishing.policy) != self._published:
             pause = DEBOUNCE_MIN_S + (DEBOUNCE_MAX_S - DEBOUNCE_MIN_S) * self._rng.random()
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))
@@ -149,7 +166,7 @@ class RecordPublisher:
         self.changed()
 
     async def withdraw(self) -> None:
-        """Try to withdraw what was published. ``run`` must have ended."""
+        """Try to withdraw our record by publishing empty data. Call this only after ``run`` has ended."""
         if self._is_there:
             await self._tell(EndpointData())
 

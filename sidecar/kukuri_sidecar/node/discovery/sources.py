@@ -28,8 +28,8 @@ from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
-# Republishing on the local network can be this rare: it only serves to report to the application, since mDNS
-# queries are answered at any time.
+# Our mDNS record is republished only hourly, because peers can query for it at any time. Republishing only
+# serves to send the application a status event.
 LOCAL_INTERVAL_S = 3600.0
 # Our addresses are republished to custom providers at this interval, as they may expire entries like DHT
 # nodes do.

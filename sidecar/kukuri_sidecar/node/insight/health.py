@@ -17,16 +17,18 @@ from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
 from kukuri_sidecar.proto.tally import Tally
 
-# A worse state is reported only after lasting this long, which hides a single lost packet but keeps no user
-# waiting.
+# A worse health state is reported only after it has lasted this long. That is long enough to ignore a single
+# lost packet, and short enough for users to learn of real failures promptly.
 SETTLE_S = 5.0
 # A component may stay "starting" this long. A public DHT lookup takes 2 to 8 s and a dial up to 10 s, and
 # each may need a retry.
 GRACE_S = 30.0
 MIN_GOOD_NODES = 8  # The DHT counts as degraded with fewer good nodes than this in its routing table.
 DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
-LAG_S = 60.0  # lost events and refused publishes count as a problem for this long
-SILENCE_S = 30.0  # sending for this long without receiving anything is a failure
+# Health stays degraded for this long after an event was dropped or a publish call was rate-limited.
+LAG_S = 60.0
+# UDP counts as unhealthy once we have been sending for this long without receiving any datagram.
+SILENCE_S = 30.0
 # UDP counts as broken only after this many unanswered or rejected datagrams; fewer could all have been
 # addressed to one dead or unroutable peer.
 MIN_EVIDENCE = 8
@@ -73,7 +75,7 @@ class Facts:
 
 
 class HealthVerdict(Struct, frozen=True):
-    """Judgement of one component, based on one observation."""
+    """The health of one component (DHT, DNS, relay, ...), computed from a single reading of its counters."""
 
     state: State
     detail: str
@@ -104,16 +106,17 @@ class _Times:
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
-    # When we first sent a datagram after last receiving one; None if we have sent nothing since.
+    # The send time of the first datagram since we last received anything; None if we have sent none.
     unanswered: float | None = None
     unanswered_from: int = 0  # The value of `datagrams_sent` before the first unanswered datagram.
     refused_from: int = 0  # The value of `datagrams_refused` at the last successful send.
     lagged: float = -inf
     limited: float = -inf
     written: float = -inf
-    # Since when we have been in a topic without any connected peer; None if that is not the case.
+    # When we began to have joined topics but no connected peer. None while we have a peer or no topic.
     lonely: float | None = None
-    failures_before: int = 0  # The value of `dials_failed` at the time stored in `lonely`.
+    # The total number of failed dials at the start of the current period without peers (see `lonely`).
+    failures_before: int = 0
     isolated: float | None = None
     local_on: float = inf
 

@@ -254,7 +254,7 @@ class Insight(Service):
         )
 
     def _flows(self) -> tuple[int, int, int, int]:
-        """Return bytes sent and received, messages received and published."""
+        """Return the totals (bytes sent, bytes received, messages received, messages published)."""
         messages = self._services.topics.swarm.totals()
         return *self._services.endpoint.carried(), messages.delivered, messages.published
 

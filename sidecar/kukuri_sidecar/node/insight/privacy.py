@@ -17,7 +17,7 @@ RELAYED_MEMBERS_SEE = "members of our topics learn our endpoint id and our relay
 
 
 class Privacy(Struct, frozen=True):
-    """The privacy report. ``topics`` pairs each joined topic with the schemes in use to find its members."""
+    """The privacy report. ``topics`` lists each joined topic with the methods used to find its members."""
 
     published: tuple[SinkDisclosure, ...]
     observable: tuple[str, ...]
@@ -25,7 +25,7 @@ class Privacy(Struct, frozen=True):
 
 
 def describe(node: NodeView) -> Privacy:
-    """Combine the disclosures of all services."""
+    """Build the privacy report from what each service says it reveals about us."""
     published, _ = node.discovery.disclosed()
     schemes = node.rendezvous.disclosed()
     joined = [topic.topic_id for topic in node.topics.list(None)]

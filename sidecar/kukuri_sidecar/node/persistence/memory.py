@@ -29,9 +29,12 @@ PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
-MAX_TOPICS = 1024  # equals the highest allowed value of the setting limits.topics
-MAX_PEERS = 1024  # the description of the setting `persist_peers` states this number too
-MAX_RECORDS = 1_000  # equals MAX_REMEMBERED in node.discovery.freshness
+# At most this many topics are restored, which is the highest value that the setting limits.topics allows.
+MAX_TOPICS = 1024
+# At most this many peers are saved. Keep the documentation of the setting `persist_peers` in sync.
+MAX_PEERS = 1024
+# At most this many record timestamps are saved, as many as node.discovery.freshness keeps in memory.
+MAX_RECORDS = 1_000
 MAX_PEER_AGE_MS = 30 * 24 * 3600 * 1000
 MS_PER_S = 1000
 # A crash loses the changes of at most this many seconds. Unchanged files are not rewritten.
@@ -84,7 +87,7 @@ class RememberedOpinion(Entry, frozen=True):
 
 
 class RememberedBan(Entry, frozen=True):
-    """A ban for misconduct until ``until_ms`` (Unix); ``count`` is the number of bans so far."""
+    """A saved ban that ends at Unix time ``until_ms``; ``count`` is how often the peer was banned."""
 
     endpoint_id: HexId
     reason: Fault
@@ -129,7 +132,8 @@ def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
 def held_bans(reputation: Reputation, wall_ms: WallMs) -> list[RememberedBan]:
     """Return the peers that are banned for misconduct."""
     now, now_ms = anyio.current_time(), wall_ms()
-    # Release 0.1.0 would drop a ban whose reason it does not know.
+    # FALSE_HISTORY is saved as MALFORMED so that the ban survives a downgrade: release 0.1.0 drops bans whose
+    # reason it does not know.
     saved_as = {Fault.FALSE_HISTORY: Fault.MALFORMED}
     return [
         RememberedBan(
@@ -223,7 +227,7 @@ class Memory(StateFiles):
         self.save(OPINIONS_FILE, _OpinionsFile(VERSION, list(opinions)))
 
     def save_bans(self, bans: Iterable[RememberedBan]) -> None:
-        """Replace the bans. Raises StorageError when the write fails."""
+        """Overwrite the saved list of banned peers. Raises StorageError when the write fails."""
         self.save(BANS_FILE, _BansFile(VERSION, list(bans)))
 
     def save_records(self, records: Iterable[RememberedRecord]) -> None:
@@ -262,7 +266,7 @@ class Keeper:
         """Write the files whose content has changed."""
         if not self.is_on:
             return
-        # Collected on the event loop, so that the thread works on lists that nothing else changes.
+        # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
         topics, peers, records = self._topics(), self._peers(), self._records()
         opinions, bans = self._opinions(), self._bans()
         for write in (

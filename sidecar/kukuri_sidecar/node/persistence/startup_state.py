@@ -20,7 +20,10 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """Facts about the start that ``initialize`` reports; ``locked`` lists fields set by the environment."""
+    """Start-up details for the ``initialize`` response.
+
+    ``locked`` names the configuration fields that environment variables have fixed.
+    """
 
     identity: identity.Origin
     locked: tuple[str, ...]

@@ -64,14 +64,17 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
 
 
 class KeySearch:
-    """Searches for a key with a proof of work, 60 us per try; call ``run`` in a thread."""
+    """Generates random keys until the endpoint id has ``pow_bits`` bits of proof of work.
+
+    Each attempt takes 60 us, so call ``run`` in a thread.
+    """
 
     def __init__(self, pow_bits: int) -> None:
         self.is_over = False  # set this to end the search
         self._bits = pow_bits
 
     def run(self) -> SecretKey:
-        """Generate keys until one has enough proof of work. If ``is_over`` is set, return any key."""
+        """Return a key with enough proof of work, or the last key tried if ``is_over`` aborts the search."""
         while True:
             secret = SecretKey(os.urandom(SEED_BYTES))
             if self.is_over or proof_bits(secret.endpoint_id) >= self._bits:
