@@ -8,10 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
+from functools import cache
 
-from decoders import BYTES, TEXT
+from decoders import BYTES, ENDPOINT_ID, TEXT
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
+from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire.history import decode_history
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.mutable_item import MutableItem
+from kukuri_sidecar.wire.relay_url import canonical_relay_url
+from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_keys
 
 Target = Callable[[bytes], object]
 
@@ -35,6 +42,20 @@ def _decoder(decode: Callable[[bytes], object]) -> Target:
 
 def _text_decoder(decode: Callable[[str], object]) -> Target:
     return _decoder(lambda data: decode(data.decode("utf-8", "surrogateescape")))
+
+
+@cache
+def _roster_keys() -> RosterKeys:
+    return roster_keys(TopicId(bytes(32)), None, 1)
+
+
+def sealed_roster(plaintext: bytes) -> bytes:
+    """Return the value of a roster's DHT item that decrypts to ``plaintext``."""
+    return bencode.encode(hpke.seal(_roster_keys().seed, plaintext, bytes(32)))
+
+
+def _roster(value: bytes) -> object:
+    return members_in(_roster_keys(), MutableItem(ENDPOINT_ID, 1, bencode.Encoded(value), bytes(64)))
 
 
 def _websocket(data: bytes) -> None:
@@ -68,6 +89,11 @@ PARSERS: dict[str, Target] = {
     for name, target in {
         **{name: _decoder(decode) for name, decode in BYTES.items()},
         **{f"text_{name}": _text_decoder(decode) for name, decode in TEXT.items()},
+        "history": _decoder(decode_history),
+        "roster": _decoder(_roster),
+        # Mutated ciphertext never decrypts, so this target encrypts its input to reach the parser of the ids.
+        "roster_plaintext": _decoder(lambda data: _roster(sealed_roster(data))),
+        "text_relay_url": _text_decoder(canonical_relay_url),
         "websocket": _websocket,
     }.items()
     if name not in WITHIN_OTHERS.split()

@@ -11,7 +11,7 @@ from aioquic import tls
 from aioquic.buffer import Buffer
 
 from decoders import BYTES, TEXT, slot
-from fuzz.parsers import PARSERS
+from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
@@ -20,7 +20,9 @@ from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hello_message import CopyStatus, HelloAnswer, encode_hello
+from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
+from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import SUBPROTOCOL_V2
 from kukuri_sidecar.wire.tracker_record import seal_record, sign_record
@@ -80,6 +82,15 @@ _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
     "hello": [encode_hello(HelloAnswer(1, CopyStatus.NONE, 2, 3))],
+    "history": [
+        encode_history(
+            HistoryRequest(TopicId(bytes(32)), 1, position_at(2), 3, 4, 5, 6, ((bytes(36), 7, 8),))
+        ),
+        encode_history(HistoryPage(TopicId(bytes(32)), 1, False, (bytes(120), bytes(200)))),
+    ],
+    "roster": [sealed_roster(SECRET.endpoint_id)],
+    "roster_plaintext": [SECRET.endpoint_id, SECRET.endpoint_id * 5],
+    "text_relay_url": [b"https://user@R.example.:443/a/%2e./b c?d#e", b"http://[fe80::1%25a]:3340/"],
     "whereabouts": [encode_whereabouts(HolePunchMessage(1, True, None, (SocketAddr("192.0.2.1", 1),)))],
     "dns_question": [encode_question("_iroh.key.example", 1)],
     "tracker_record": [_RECORD],
