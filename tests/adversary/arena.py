@@ -16,6 +16,7 @@ from typing import Any
 import anyio
 from anyio.abc import TaskStatus
 
+from adversary.keepers import Keepers
 from adversary.prelude import warm_up
 from adversary.street import Street, carried, ear, street
 from adversary.victim import Victim
@@ -49,6 +50,7 @@ class Conditions:
     company: str = ""  # an attack that already runs during the baseline, to compare with
     is_mute: bool = False  # the host stops reading stdout
     is_guarded: bool = False  # the host is asked about every unknown peer and admits only the honest ones
+    has_history: bool = False  # the sidecars share a second topic, which keeps history
 
 
 @dataclass
@@ -125,6 +127,10 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
             if conditions.is_guarded:
                 await guards.start(_guard, victim, honest)
             await form(members)
+            keepers = None
+            if conditions.has_history:
+                keepers = Keepers(*(one.host for one in members if isinstance(one.host, Sidecar)))
+                await keepers.prepare()
             look = Look()
             async with talking(members, attack, every_s=TALK_EVERY_S):
                 await warm_up(members)
@@ -148,6 +154,8 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
                 with anyio.CancelScope() as scope:
                     async with anyio.create_task_group() as tasks:
                         tasks.start_soon(_watch, victim, honest, look, is_mute)
+                        if keepers:
+                            tasks.start_soon(keepers.exchange)
                         if not is_mute:
                             tasks.start_soon(_dial, victim, friend, outcome.dials_s)
                         async with anyio.create_task_group() as both:
@@ -159,6 +167,8 @@ async def trial(attack: str, seconds: float, is_over: anyio.Event, conditions: C
                             )
                         scope.cancel()
                 busy.cancel()
+                if keepers:
+                    outcome.attack |= await keepers.figures()
                 outcome.cpu_share = (victim.cpu_s() - cpu_s) / (time.time() - begun)
                 crowd = carried(place.crowd)
                 received, sent = crowd.came - counted.came, crowd.went - counted.went

@@ -9,7 +9,7 @@ import json
 import sys
 import time
 
-from adversary import floods, intruders, members
+from adversary import floods, histories, intruders, members
 from adversary.gang import PROOF_BITS, Attack, Intruder, Target
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -61,7 +61,7 @@ ATTACKS: dict[str, Attack] = {
             members.shouts,
             members.greed,
         ),
-        *(members.repeats, members.slander),
+        *(members.repeats, members.slander, histories.histories),
     )
 }
 

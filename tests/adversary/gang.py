@@ -53,7 +53,7 @@ class Target:
         return f"{network}.{number % 250}.{1 + number // 250 % 250}"
 
 
-def hear(data: bytes) -> None:
+def hear(stream_id: int, data: bytes) -> None:
     """Ignore data from the victim."""
 
 
@@ -61,14 +61,14 @@ def hear(data: bytes) -> None:
 class Intruder:
     """One hostile endpoint.
 
-    ``hears`` gets the received stream data. Without ``reads`` it never extends the victim's flow control
+    ``hears`` gets each stream's id and data. Without ``reads`` it never extends the victim's flow control
     credit. Its key has ``proof_bits`` bits of proof of work.
     """
 
     host: str
     reads: bool = True
     proof_bits: int = 0
-    hears: Callable[[bytes], None] = hear
+    hears: Callable[[int, bytes], None] = hear
     connection: ConnectionCore | None = None
     failures: int = 0
     ends: int = 0
@@ -159,7 +159,7 @@ class Intruder:
             for event in core.take_events():
                 if isinstance(event, StreamData):
                     self.data_in += len(event.data)
-                    self.hears(event.data)
+                    self.hears(event.stream_id, event.data)
                     if self.reads:
                         event.connection.consume(event.stream_id, len(event.data))
                 elif isinstance(event, DialFailed):

@@ -129,7 +129,7 @@ def greed(target: Target, seconds: float) -> dict[str, float | str]:
     known: deque[MessageId] = deque(maxlen=200)
     reader = FrameReader(4_096)
 
-    def hears(data: bytes) -> None:
+    def hears(_: int, data: bytes) -> None:
         try:
             for body in reader.feed(data):
                 message = decode(body)
@@ -160,7 +160,7 @@ def repeats(target: Target, seconds: float) -> dict[str, float | str]:
     for member in gang.members:
         reader = FrameReader(4_096)
 
-        def hears(data: bytes, reader: FrameReader = reader) -> None:
+        def hears(_: int, data: bytes, reader: FrameReader = reader) -> None:
             try:
                 heard.extend(m for m in map(decode, reader.feed(data)) if isinstance(m, Gossip))
             except DecodeError:

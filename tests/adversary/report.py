@@ -20,6 +20,8 @@ import anyio
 
 from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
+from adversary.histories import LIES
+from adversary.keepers import MAX_KEPT, SAID
 
 FIGURES = Path(__file__).parents[2] / ".cache/adversary/figures.md"
 SIDECAR, RUST = VICTIMS = ("sidecar", "Rust node")
@@ -106,11 +108,27 @@ def takes_at_most(places: int) -> Check:
     )
 
 
+def rejects_lies(outcome: Outcome) -> str:
+    """Require a ban for each false history, no false message, and the whole history for honest peers."""
+    figures = outcome.attack
+    expected = {
+        # A ban for `false_history` proves that the victim has read the answer.
+        "banned": sum(int(figures[lie]) for lie in LIES),
+        "false_delivered": 0,
+        "kept": MAX_KEPT,
+        "honest_fetched": len(SAID),
+        "honest_served": len(SAID),
+    }
+    wrong = [f"{name} {figures[name]}, not {due}" for name, due in expected.items() if figures[name] != due]
+    return "; ".join([*wrong, *(f"{lie} never sent" for lie in LIES if not figures[lie])])
+
+
 DHT_SERVER = Conditions(config={"dht": {"bootstrap_nodes": [], "mode": "server"}})
 ON_A_LINK = Conditions(config={"enable_local": True})
 BOTH = Conditions(config={**DHT_SERVER.config, **ON_A_LINK.config})
 CHAT = {"messages_per_s_per_peer": 100}  # about 6,000 messages a second arrive
 WITH_PROOF = Conditions(config={"admission": {"pow_bits": PROOF_BITS}})
+WITH_HISTORY = Conditions(has_history=True)
 ROWS = (
     Row("slots", "sybils", (keeps_neighbors,), has_room=False),
     # A pool of 50 counts as nearly full at 38. Sybils arrive 16 at a time, and evicting them takes a moment.
@@ -136,6 +154,7 @@ ROWS = (
     Row("mute host", "shouts", (leaves_in_time,), Conditions(is_mute=True), on_rust=False),
     Row("multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
     Row("repeats", "repeats"),
+    Row("false history", "histories", (rejects_lies, grows_by(8)), WITH_HISTORY, on_rust=False),
     Row("shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT)),
     Row("shouts at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
 )

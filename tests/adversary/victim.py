@@ -64,7 +64,7 @@ class Victim:
         """Return the ids of its neighbors."""
         host = self.member.host
         if isinstance(host, Sidecar):
-            (topic,) = (await host.call("topic.list"))["topics"]
+            (topic,) = (one for one in (await host.call("topic.list"))["topics"] if one["topic_id"] == TOPIC)
             return set(topic["neighbors"])
         return set(await host.neighbors(TOPIC))
 
