@@ -26,6 +26,7 @@ def canonical_relay_url(url: str) -> str:
     try:
         parts = urlsplit(url.replace("\\", "/"))
         host, port = (parts.hostname or "").removesuffix("."), parts.port
+        path = _canonical_path(parts.path)
         if any(one in host for one in ":[]"):
             host = f"[{IPv6Address(host)}]"
             urlsplit(f"//{host}")  # raises ValueError if the IPv6 scope id contains a stray bracket
@@ -34,7 +35,7 @@ def canonical_relay_url(url: str) -> str:
     if parts.scheme not in _DEFAULT_PORTS or not host or host.endswith("."):
         raise DecodeError("address", 0, "an http or https URL with a host expected")
     authority = host if port in (None, _DEFAULT_PORTS[parts.scheme]) else f"{host}:{port}"
-    return f"{parts.scheme}://{authority}{_canonical_path(parts.path)}"
+    return f"{parts.scheme}://{authority}{path}"
 
 
 @lru_cache(64)  # cached because the same few relay URLs are compared very often

@@ -76,7 +76,7 @@ class EvictionPolicy:
         return sum(bool(peer.connections) for peer in self._records.values())
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration; peers beyond a lower ``max_peers`` are disconnected."""
+        """Apply a changed configuration; if ``max_peers`` was lowered, the excess peers are disconnected."""
         self._config = config
         connected = {endpoint_id: peer for endpoint_id, peer in self._records.items() if peer.connections}
 

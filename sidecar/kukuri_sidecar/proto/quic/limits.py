@@ -61,7 +61,7 @@ class QuicLimits:
     connection_window_bytes: int = 512 * KIB
     # Limit on the queued and unacknowledged bytes of one stream; ``send`` raises LimitReached above it.
     max_stream_backlog_bytes: int = MIB
-    # The connection is closed if more finished streams than this hold data that the application has not read.
+    # Limit on finished streams with unread data; exceeding it closes the connection.
     max_unread_streams: int = 1_024
 
     # Datagram size before path MTU discovery; every QUIC path must support it (RFC 9000 section 14.1).

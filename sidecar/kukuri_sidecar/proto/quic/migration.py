@@ -62,7 +62,7 @@ class Migration:
         self._paths = paths
         self._address = address
         self._key = key
-        # Maps each address to the send times of its remaining probes.
+        # Maps each address to the times at which its unsent probes are due.
         self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
         self._is_invited = False  # True while we have asked the server to probe our addresses.
