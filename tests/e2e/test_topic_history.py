@@ -88,13 +88,20 @@ async def test_refusals() -> None:
         await refused(host, "mode_mismatch", "topic.join", topic_id=topic, mode="raw")
 
 
+async def test_only_its_owner_can_read_the_file(tmp_path: Path) -> None:
+    topic = "11" * 32
+    async with node() as other, node(data_dir=str(tmp_path)) as host:
+        await meet(topic, host, other, remember=True, **KEEP)
+        await host.publish(topic, b"hello")
+    assert [file.stat().st_mode & 0o777 for file in files(tmp_path)] == [0o600]
+
+
 async def test_a_restart_a_damaged_file_and_leaving(tmp_path: Path) -> None:
     topics = damaged, sound = "11" * 32, "22" * 32
     async with node() as other, node(data_dir=str(tmp_path)) as host:
         for topic in topics:
             await meet(topic, host, other, remember=True, **KEEP)
             await host.publish(topic, b"hello")
-    assert sys.platform == "win32" or [file.stat().st_mode & 0o777 for file in files(tmp_path)] == [0o600] * 2
     files(tmp_path)[0].write_bytes(b"garbage" * 100)
     async with node(data_dir=str(tmp_path)) as host:
         assert (await kept(host, damaged), await kept(host, sound)) == ([], [b"hello"])
