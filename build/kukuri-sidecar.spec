@@ -25,11 +25,12 @@ analysis = Analysis(
     excludes=[
         "OpenSSL", "attr", "attrs", "jsonschema", "referencing", "service_identity",  # left_out.py
         "multiprocessing",  # PyInstaller would import it at every start
+        "_hashlib", "_uuid",  # hashlib and uuid then use Python's own code, which needs less memory
         "importlib.metadata",  # finds plugins, which a frozen program cannot have
         "pygments", "markdown_it",  # parts of rich that the terminal commands do not use
         # tests, also of libraries
         "PIL", "_pytest", "anyio.pytest_plugin", "hypothesis", "numpy", "outcome", "pytest", "setuptools", "tkinter", "trio",
-        "unittest",
+        "unittest", "uvloop",
     ],  # fmt: skip
 )
 # These hooks serve inspect.getsource and pkgutil.iter_modules, which we never call, and import zipfile at every start.

@@ -14,7 +14,7 @@ class NotLoopback(Exception):
 class LoopbackGuard:
     """Observes every connect, send and name lookup of this process through PEP 578 audit events.
 
-    It cannot observe subprocesses or uvloop's C code; see ``guard_sidecars``.
+    It cannot observe subprocesses; see ``guard_sidecars``.
     """
 
     def __init__(self) -> None:

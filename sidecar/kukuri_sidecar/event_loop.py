@@ -9,7 +9,7 @@ import time
 
 
 def make_runner() -> asyncio.Runner:
-    """Return an asyncio runner, which uses uvloop where that is available."""
+    """Return an asyncio runner with a selector event loop."""
     with contextlib.suppress(ImportError):  # frozen builds do not include sniffio
         import sniffio
 
@@ -17,11 +17,7 @@ def make_runner() -> asyncio.Runner:
         sniffio.thread_local.name = "asyncio"
     if sys.platform == "win32":
         return asyncio.Runner(loop_factory=_WindowsLoop)
-    try:
-        import uvloop
-    except ImportError:  # uvloop is not available on PyPy
-        return asyncio.Runner()
-    return asyncio.Runner(loop_factory=uvloop.new_event_loop)
+    return asyncio.Runner()
 
 
 if sys.platform == "win32":

@@ -85,7 +85,7 @@ def main():
     (binary,) = released.command(frozen=True)
     versions = (
         Version(BINARY, OURS),
-        Version(Path(binary), Variant("released", sources=released.FOLDER / "sidecar")),
+        Version(Path(binary), Variant("released", sources=released.FOLDER / "sidecar", uvloop=True)),
     )
     print(f"{machine()}\n{'':24}{'ours':>10}{'released':>10}  ratio")
     for part in arguments.only:

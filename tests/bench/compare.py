@@ -26,7 +26,7 @@ BINARY = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
 Runs = dict[str, list[dict[str, float]]]
 
 OURS, STOCK = Variant("ours"), Variant("stock", limits={"has_fast_paths": False})
-WHEEL = Variant("wheel", kind="wheel")
+WHEEL = Variant("wheel", kind="wheel", uvloop=True)
 
 
 def main() -> None:

@@ -20,7 +20,7 @@ MAX_MB, MAX_ARCHIVE_MB = 40, 12.5
 
 _LOAD = """
 import sys, time
-import kukuri_sidecar.rpc.methods, kukuri_sidecar.rpc.server, uvloop
+import kukuri_sidecar.rpc.methods, kukuri_sidecar.rpc.server
 from kukuri_sidecar.rpc.node_task import load
 modules, start = len(sys.modules), time.perf_counter()
 load()

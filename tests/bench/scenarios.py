@@ -21,12 +21,13 @@ class Variant:
     kind: str = "ours"
     limits: dict[str, Any] = field(default_factory=dict)
     sources: Path | None = None  # the `sidecar` folder of another checkout
+    uvloop: bool = False
 
     def options(self, **more: Any) -> dict[str, Any]:
         return {
             "kind": self.kind,
             "limits": self.limits,
-            "uvloop": True,
+            "uvloop": self.uvloop,
             "patience_s": PATIENCE_S,
             "rate": 0,
             **more,

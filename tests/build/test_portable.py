@@ -26,10 +26,9 @@ def test_each_platform_gets_what_it_needs_and_no_tools() -> None:
         {text.partition("==")[0]: text for text in load("frozen_requirements").needed(lock, platform)}
         for platform in ("linux", "win32")
     )
-    assert linux.keys() >= {"aioquic", "pyinstaller", "uvloop", "cffi", "rpds-py"}
+    assert linux.keys() >= {"aioquic", "pyinstaller", "cffi", "rpds-py"}
     assert windows.keys() >= {"aioquic", "pyinstaller", "pefile", "pywin32-ctypes"}
     assert not (linux.keys() | windows.keys()) & {"pytest", "mypy", "trio", "matplotlib", "libtorrent"}
-    assert "uvloop" not in windows
     assert "pefile" not in linux
     for text in (*linux.values(), *windows.values()):
         assert "--hash=sha256:" in text

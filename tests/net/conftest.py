@@ -1,8 +1,7 @@
-"""Tests of drivers run on every supported event loop: asyncio, uvloop where it exists, and trio."""
+"""Tests of drivers run on every supported event loop: asyncio and trio."""
 
 from __future__ import annotations
 
-import importlib.util
 import ssl
 import subprocess
 from pathlib import Path
@@ -11,16 +10,9 @@ import pytest
 
 from kukuri_sidecar.net import http
 
-LOOPS = [
-    pytest.param(("asyncio", {"use_uvloop": False}), id="asyncio"),
-    pytest.param(("trio", {}), id="trio"),
-]
-if importlib.util.find_spec("uvloop"):
-    LOOPS.append(pytest.param(("asyncio", {"use_uvloop": True}), id="uvloop"))
 
-
-@pytest.fixture(params=LOOPS)
-def anyio_backend(request: pytest.FixtureRequest) -> tuple[str, dict[str, object]]:
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request: pytest.FixtureRequest) -> str:
     return request.param
 
 

@@ -27,10 +27,9 @@ STATES = [
 TRIGGERS = ["stdin closed", "SIGTERM", "host gone", "socketpair half-closed", "parent gone"]
 
 TRANSPORTS = {
-    "pipes, uvloop": ({}, TRIGGERS),
+    "pipes": ({}, TRIGGERS),
     "pipes, kqueue": ({"TOY_WATCH": "kqueue"}, [one for one in TRIGGERS if one != "SIGTERM"]),
-    "pipes, asyncio": ({"TOY_LOOP": "asyncio"}, TRIGGERS[:1]),
-    "threads, uvloop": ({"TOY_TRANSPORT": "threads"}, TRIGGERS[:2]),
+    "threads": ({"TOY_TRANSPORT": "threads"}, TRIGGERS[:2]),
 }
 
 # Runs its arguments on its own pipes; when it is killed, they stay open although the parent is gone.

@@ -48,7 +48,7 @@ def test_start_to_first_answer_beside_its_floor(record_property: Callable[[str, 
     answers, floors = [], []
     for _ in range(5):
         start = time.monotonic()
-        floor = [sys.executable, "-c", "import asyncio, uvloop, msgspec"]
+        floor = [sys.executable, "-c", "import asyncio, msgspec"]
         subprocess.run(floor, check=True, env=ENV)
         floors.append(time.monotonic() - start)
         start = time.monotonic()

@@ -17,9 +17,8 @@ from rpc.process import REAL, ROOT, TOY, Host, line
 Json = Any  # any JSON value
 
 VARIANTS = {
-    "pipes, uvloop": {},
-    "pipes, asyncio": {"TOY_LOOP": "asyncio"},
-    "threads, uvloop": {"TOY_TRANSPORT": "threads"},
+    "pipes": {},
+    "threads": {"TOY_TRANSPORT": "threads"},
 }
 each_variant = pytest.mark.parametrize("env", VARIANTS.values(), ids=VARIANTS)
 

@@ -1,6 +1,6 @@
 """The real process with a fake node and some additional methods, to bring it into every state from outside.
 
-All code between the pipes and the method table is production code. TOY_LOOP=asyncio disables uvloop,
+All code between the pipes and the method table is production code.
 TOY_TRANSPORT=threads selects the transport for files and ttys, TOY_WATCH=kqueue the detection of the host's
 end on macOS.
 """
@@ -12,9 +12,6 @@ import sys
 import time
 
 from msgspec import Struct
-
-if os.environ.get("TOY_LOOP") == "asyncio":
-    sys.modules["uvloop"] = None  # type: ignore[assignment]
 
 from rpc import fake_node, xnu_kqueue
 

@@ -8,8 +8,6 @@ from math import inf
 
 import anyio
 
-from kukuri_sidecar.net.clock import whole_ms
-
 # The timer is not rescheduled if its deadline is postponed by at most this much. That saves work, because
 # almost every packet postpones the deadline slightly.
 SLACK_S = 0.02
@@ -58,7 +56,7 @@ class MovableTimer:
             nonlocal timer
             if timer is not None:
                 timer.cancel()
-            timer = None if at == inf else loop.call_at(max(whole_ms(at), loop.time()), call)
+            timer = None if at == inf else loop.call_at(max(at, loop.time()), call)
 
         def call() -> None:
             nonlocal timer
@@ -88,10 +86,10 @@ class MovableTimer:
     async def _serve_in_scopes(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
         while True:
             self.at = due()
-            with anyio.CancelScope(deadline=whole_ms(self.at)) as scope:
+            with anyio.CancelScope(deadline=self.at) as scope:
 
                 def book(at: float, scope: anyio.CancelScope = scope) -> None:
-                    scope.deadline = whole_ms(at)
+                    scope.deadline = at
 
                 self._book = book
                 try:
