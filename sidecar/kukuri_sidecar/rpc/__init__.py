@@ -1,5 +1,6 @@
-"""JSON-RPC interface to the host application: structs, methods, events and stdio. It uses no sockets.
+"""The JSON-RPC interface to the host application. It runs over stdio and opens no sockets.
 
-``stdio``, ``dispatch``, ``server`` and ``node_task`` use plain asyncio: the first answer is sent before anyio
-is imported, and asyncio's pipe transport keeps round trips cheap. The node and everything below it use anyio.
+The node uses anyio, but ``stdio``, ``dispatch``, ``server`` and ``node_task`` use plain asyncio. That lets
+the process send its first response before importing anyio. asyncio's pipe transport also keeps round trips
+cheap.
 """

@@ -20,7 +20,7 @@ Id = str | int | float | None
 
 
 class _Server(Protocol):
-    """The members of ``rpc.server.Server`` that methods may use; they are documented there."""
+    """The part of ``rpc.server.Server`` that RPC methods may use. See that class for documentation."""
 
     bundle: bytes | None
     feed: Feed
@@ -53,7 +53,10 @@ class Call(Struct):
     _after: tuple[Callable[[], None], ...] = ()
 
     def after_answer(self, action: Callable[[], None]) -> None:
-        """Run ``action`` right after this request's response is queued, before any other output is."""
+        """Schedule ``action`` to run immediately after this request's response is queued.
+
+        No other output is queued in between.
+        """
         self._after += (action,)
 
     def answered(self) -> None:

@@ -8,10 +8,10 @@ import sys
 
 
 def claim() -> tuple[int, int]:
-    """Move stdin and stdout to private descriptors, and return those.
+    """Move stdin and stdout to new file descriptors, and return the new descriptors.
 
-    fd 0 becomes the null device and fd 1 becomes stderr, so that a stray print, a C library or a child
-    process can neither consume requests nor corrupt frames. Raises OSError when there is no stdin or stdout.
+    fd 0 then points to the null device and fd 1 to stderr. This keeps stray prints, C libraries and child
+    processes from consuming requests or corrupting responses. Raises OSError if stdin or stdout is closed.
     """
     try:
         os.fstat(2)

@@ -1,9 +1,9 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-Only this module uses jsonrpcserver. On its own, that library fails 7 of our 22 conformance cases, and it
-takes 83 ms to import. It is therefore confined to ``_through_library``, which runs async and queued requests;
-other requests call their method directly. This module uses asyncio instead of anyio because jsonrpcserver
-does, and because the first response is sent before anyio is imported.
+Async and queued requests run through the jsonrpcserver library, in ``_through_library``. All other requests
+call their method directly. We limit our use of the library because it takes 83 ms to import and, on its own,
+fails 7 of our 22 conformance tests. This module uses asyncio because jsonrpcserver does, and because the
+first response is sent before anyio is imported.
 """
 
 from __future__ import annotations
@@ -38,11 +38,12 @@ from kukuri_sidecar.rpc.registry import Params
 MAX_BATCH = 50
 MAX_EXECUTING = 32
 MAX_WAITING = 256
-# Reading from stdin pauses when pending requests reach this total size. Without this limit, 288 executing and
-# waiting requests of 1 MiB each would take 300 MB.
+# Reading from stdin pauses when pending requests reach this total size. Otherwise, MAX_EXECUTING +
+# MAX_WAITING requests of 1 MiB each could take 300 MB.
 MAX_HELD_BYTES = 8 << 20
 
-# Maps the cancel notifications of LSP and MCP to the param that holds the request id.
+# LSP and MCP each define a notification that cancels a request. Key: the notification's method name. Value:
+# the param that holds the request id.
 _CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}
 
 _log = logging.getLogger(__name__)
@@ -53,7 +54,7 @@ class Handler(Protocol):
 
     @property
     def early(self) -> bool:
-        """Whether the method works before ``initialize`` and bypasses the request queue and jsonrpcserver."""
+        """Whether the method works before ``initialize``. Such methods skip the queue and jsonrpcserver."""
         ...
 
     @property
@@ -110,7 +111,7 @@ class Dispatcher:
         return self._held_bytes < MAX_HELD_BYTES
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
+        """Return (current usage, maximum) for each request limit, keyed by the limit's name."""
         return {
             "requests_executing": (self._executing, MAX_EXECUTING),
             "requests_waiting": (len(self._waiting), MAX_WAITING),
@@ -139,10 +140,10 @@ class Dispatcher:
             self._send(self._failure(None, InvalidRequest(reason, reason=reason)))
 
     def pump(self) -> None:
-        """Start as many waiting requests as the limits allow. Call it when ``may_start`` may have changed."""
+        """Start as many waiting requests as the limits allow. Call this whenever capacity frees up."""
         if self._is_pumping or not self._waiting:
-            # The `_is_pumping` check prevents deep recursion: each request that the loop below
-            # refuses calls pump() again.
+            # The loop below re-enters pump() whenever it refuses a request. Checking `_is_pumping` prevents
+            # deep recursion.
             return
         self._is_pumping = True
         while self._waiting and self._executing < MAX_EXECUTING and self._may_start():
@@ -150,7 +151,7 @@ class Dispatcher:
         self._is_pumping = False
 
     def cancel_all(self, but: Call | None = None) -> None:
-        """Cancel all running and queued requests except the call ``but``. Each still gets a response."""
+        """Cancel all pending requests, except the one passed as ``but``. Each still gets a response."""
         for request in tuple(self._requests):
             if request.call is not but:
                 self._cancel(request)
@@ -231,8 +232,7 @@ class Dispatcher:
             self._by_id[request.key] = request
 
     def _start(self, request: _Request) -> None:
-        # Check again that the method is available, because the server's state may have changed while the
-        # request was queued.
+        # The server may have begun to shut down while the request was queued, so check again.
         error = self._refuse(request.handler)
         if error is not None:
             return self._finish(request, error)
@@ -246,8 +246,8 @@ class Dispatcher:
         request.task = task
 
     def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        # The `cancelled` error is sent from this done callback, because a task that is cancelled before it
-        # starts never runs its coroutine.
+        # A task that is cancelled before it starts never runs its coroutine. So this done callback sends the
+        # `cancelled` error, rather than the coroutine.
         if task.cancelled():
             return self._finish(request, Cancelled("request was cancelled"))
         exc = task.exception()
@@ -298,7 +298,7 @@ class Dispatcher:
 
 
 class _Reply(Protocol):
-    """Callback that receives an encoded response (None if there is none) and the calls that it answers."""
+    """A callback that delivers the encoded response to ``calls``. A ``body`` of None means no response."""
 
     def __call__(self, body: bytes | None, calls: Sequence[Call], /) -> None: ...
 
@@ -316,8 +316,8 @@ def _key(call: Call) -> tuple[type, Id] | None:
 class _Request:
     """A pending JSON-RPC request or notification: it is queued, or running in a task."""
 
-    # Cancelling the request cancels this task. It is first the dispatcher's task, and later the inner task in
-    # which jsonrpcserver runs the method. Their result types differ, hence Any.
+    # The task to cancel if the request is cancelled. Initially this is the dispatcher's own task. Once
+    # jsonrpcserver calls the method, it is jsonrpcserver's task. The two return different types, hence Any.
     task: asyncio.Task[Any] | None = None
     has_begun = False  # True once the method's code has started to run
     is_executing = False
@@ -385,10 +385,10 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
     """Call the method through jsonrpcserver, and return the encoded result or the error."""
     library = load_library()
 
-    # The return type is Any because it is the Result of jsonrpcserver, which is imported lazily.
+    # This returns a jsonrpcserver.Result. It is annotated as Any because the library is imported lazily.
     async def method(call: Call, /, *args: object, **kwargs: object) -> Any:
-        # jsonrpcserver runs this function in a task of its own. We cancel that inner task, so that the method
-        # can catch the cancellation and still finish, or report outcome_unknown.
+        # jsonrpcserver runs this function in a new task. Make that task the target of cancellation. The
+        # method can then catch CancelledError and either finish or fail with `outcome_unknown`.
         request.task = asyncio.current_task()
         request.has_begun = True
         try:
@@ -415,8 +415,8 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
     return outcome
 
 
-# jsonrpcserver inspects the method's signature on every call. Precomputing the signature saves a seventh of
-# the time of a `topic.publish` request.
+# jsonrpcserver inspects the method's signature on every call. Precomputing the signature cuts the time of a
+# `topic.publish` request by about 14%.
 _ANY_PARAMS = inspect.signature(lambda call, /, *args, **kwargs: None)
 
 

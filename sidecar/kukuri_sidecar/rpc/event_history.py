@@ -1,7 +1,7 @@
 """Compact history of sent events that the host application may request again.
 
-Events are packed into a few large buffers: thousands of small long-lived objects would fragment the heap, and
-the memory used during a burst could not return to the system.
+Events are packed into a few large buffers. Thousands of small long-lived objects would fragment the heap and
+keep the process from releasing memory after a burst.
 """
 
 from __future__ import annotations
@@ -12,21 +12,22 @@ from struct import Struct
 from typing import NamedTuple
 
 PIECE_BYTES = 1 << 16
-# The header of a packed event holds the PastEvent values seq, counts, bytes and len(tail).
+# Each stored event starts with a header of four integers. They are the PastEvent fields `seq`, `counts` and
+# `bytes`, followed by the length of `tail`.
 _HEAD = Struct("=QQQQ")
 
 
 class PastEvent(NamedTuple):
-    """An event that was already sent; ``tail`` is its JSON after the ``seq`` field.
+    """An event that was sent to the application and is kept for replay.
 
-    ``counts`` is normally 1. For a ``lagged`` event, it is the number of dropped events that it reports.
+    ``tail`` is the part of the encoded event that follows the ``seq`` field. ``counts`` is 1 for an ordinary
+    event. A ``lagged`` event stands in for dropped events, and its ``counts`` says how many.
     """
 
     seq: int
     counts: int
     tail: bytes
-    # This size counts towards the queue's byte limit. It is 0 for a `lagged` event, which only reports
-    # dropped events.
+    # The size charged against the event queue's byte limit. Notices of dropped events (`lagged`) count as 0.
     bytes: int
 
 

@@ -1,14 +1,14 @@
-"""Event subscriptions: filtering, numbering and queueing of events. No I/O, no clock.
+"""Filters, numbers and queues events for subscribers. Does no I/O and reads no clock.
 
-Each subscription numbers its events with ``seq``. When its queue is full, the oldest events of the busiest
-topic are dropped. One ``lagged`` event replaces them: it has the first dropped ``seq`` and counts them in
-``missed``. So the number of delivered ordinary events plus the sum of ``missed`` equals the last ``seq``.
+Each subscription numbers its events with ``seq``. A full queue drops the oldest events of the busiest topic
+and replaces them with one ``lagged`` event. That event takes the first dropped ``seq``, and its ``missed``
+field counts the dropped events. Invariant: ordinary events delivered + sum of ``missed`` = last ``seq``.
 
-State events are throttled before they are numbered: for each node, peer or topic, only the latest state is
-sent, at most once per second.
+State-change events are throttled before they are numbered. Each node, peer or topic reports only its latest
+state, at most once per second.
 
-Sent events are kept while there is room, so that an application can resume from ``after_seq``, for instance
-after a page reload. The sum above then counts from ``after_seq``.
+Sent events are kept while there is room. An application can replay them from ``after_seq``, for instance
+after a page reload. The invariant then counts from ``after_seq``.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from kukuri_sidecar.rpc.event_history import EventHistory, PastEvent
 MAX_SUBSCRIPTIONS = 8
 MAX_EVENTS = 4096  # maximum number of events per subscription, including sent events kept for replay
 MAX_BYTES = 8 << 20  # maximum size of the events of all subscriptions, including those kept for replay
-# A subscription tracks dropped events separately for this many topics (limits.topics defaults to 64). Events
-# of further topics are tracked as if they had no topic.
+# A subscription keeps separate drop counts for up to this many topics (a node joins at most 64 by default).
+# Any further topics share the count for events without a topic.
 MAX_TOPICS = 256
 MERGE_S = 1.0  # minimum interval between two state events about the same node, peer or topic
-# At most this many peers and topics have their state-change events throttled. Events about any other peer or
-# topic are sent at once.
+# State-change events are throttled per peer and per topic. This caps the size of the throttling table. Once
+# the table is full, events about new peers and topics are sent unthrottled.
 MAX_STATES = 4096
-MAX_MISSED_TOPICS = 1024  # maximum number of topics whose dropped events are counted for `topic.list`
+MAX_MISSED_TOPICS = 1024  # we keep drop counts (shown by `topic.list`) for at most this many topics
 
 _HEADER = b'{"jsonrpc":"2.0","method":"event","params":{"subscription":%d,"seq":%d,%b'
 _HEADER_BYTES = len(_HEADER) + 8  # approximate size that the header adds to a queued event
@@ -60,16 +60,16 @@ class Feed:
         self._subscriptions: dict[int, _Subscription] = {}
         self._last_number = 0
         self._turn = 0
-        # Maps (event type, peer or topic id) to its throttling state, in order of expiry.
+        # The throttling table, ordered by expiry time. Key: (event type, peer or topic id).
         self._states: dict[tuple[str, str], _State] = {}
         self._held = 0
         self._missed: dict[str, int] = {}
-        self.taken = 0  # number of events that ``take`` has returned, not counting ``lagged`` events
+        self.taken = 0  # counts the events dequeued for sending, excluding notices of dropped events
         self.lost = 0
 
     @property
     def is_idle(self) -> bool:
-        """Return whether there are no subscriptions, so that creating events would be useless."""
+        """Whether there are no subscriptions. If so, callers can skip creating events."""
         return not self._subscriptions
 
     @property
@@ -78,7 +78,7 @@ class Feed:
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
-        """Create a subscription and return its number. Its events are queued until ``release`` is called."""
+        """Create a subscription and return its number. Delivery starts when ``release`` is called."""
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             raise LimitReached(
                 f"{MAX_SUBSCRIPTIONS} subscriptions at most",
@@ -91,10 +91,10 @@ class Feed:
         return self._last_number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
-        """Queue the events after ``after_seq`` for replay, which starts when ``release`` is called.
+        """Rewind a subscription to replay the events after ``after_seq``. Call ``release`` to start.
 
-        One ``lagged`` event reports the events that are no longer stored. Raises UnknownSubscription, or
-        InvalidParams if ``after_seq`` is greater than the last seq.
+        If some of those events are no longer stored, a ``lagged`` event reports how many. Raises
+        UnknownSubscription, or InvalidParams if ``after_seq`` exceeds the latest sequence number.
         """
         subscription = self._require(number)
         if after_seq > subscription.last_seq:
@@ -125,7 +125,7 @@ class Feed:
         return any(one.wants(_TYPE[type(event)], topic_id) for one in self._subscriptions.values())
 
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
-        """Queue an event for every matching subscription. State events may be delayed by throttling."""
+        """Queue an event for every matching subscription. Throttling may delay a state-change event."""
         if not self._subscriptions:
             self._states.clear()
             self._held = 0
@@ -135,11 +135,11 @@ class Feed:
             self._push(event, ts_ms)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` must next be called, or inf if no state event is being delayed."""
+        """Return the time at which to call ``on_deadline``, or inf if no throttled event is waiting."""
         return next(iter(self._states.values())).free_at if self._held else math.inf
 
     def on_deadline(self, now: float) -> None:
-        """Queue the throttled state events whose delay has passed."""
+        """Queue the throttled events that are now due."""
         due = self._expire(now)
         for key, state in due:
             if state.event is not None:
@@ -148,7 +148,7 @@ class Feed:
                 self._states[key] = _State(now + MERGE_S)
 
     def take(self) -> bytes | None:
-        """Return the next event as JSON, taking turns between subscriptions; None when nothing is ready."""
+        """Dequeue the next event as JSON, or return None. Subscriptions are served round-robin."""
         numbers = tuple(self._subscriptions)
         for _ in numbers:
             self._turn = (self._turn + 1) % len(numbers)
@@ -161,7 +161,7 @@ class Feed:
         return None
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
+        """Return (current usage, maximum) for each event limit, keyed by the limit's name."""
         rings = self._subscriptions.values()
         return {
             "subscriptions": (len(rings), MAX_SUBSCRIPTIONS),
@@ -193,8 +193,7 @@ class Feed:
             self._held += state.event is None
             state.event, state.ts_ms = event, ts_ms
             return True
-        # An older event for this key is still waiting although its delay is over. Discard it, because the new
-        # event has the current state.
+        # An older throttled event may be overdue but still unsent. The new event supersedes it.
         if state is not None and state.event is not None:
             self._held -= 1
         self._states.pop(key, None)
@@ -254,7 +253,7 @@ class Feed:
 
 
 class _State:
-    """Throttling state of one node, peer or topic: its latest ``event`` is delayed until ``free_at``."""
+    """Throttles the events of one node, peer or topic. The latest ``event`` waits until time ``free_at``."""
 
     __slots__ = ("event", "free_at", "ts_ms")
 
@@ -265,7 +264,7 @@ class _State:
 
 
 class _Bucket:
-    """One topic's part of a subscription's queue: seqs of queued events and the count of dropped events.
+    """Tracks the queued and dropped events of one topic within a subscription.
 
     Events without a topic share the bucket whose ``topic_id`` is None.
     """
@@ -311,14 +310,14 @@ class _Subscription:
         self.bytes = 0
         self._wanted = {kind: _matches(patterns, kind) for kind in _TYPE.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
-        # The queue, in seq order: seq -> (topic bucket, encoded event). None instead of an event marks where
-        # to send the `lagged` event that reports the bucket's dropped events.
+        # The event queue, oldest first. Key: sequence number. Value: (topic bucket, encoded event). An event
+        # of None is a placeholder for a `lagged` event, which reports dropped events.
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
         self._again: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
-        # If ``resume`` asks for events that are no longer stored, this `lagged` event tells the application
-        # how many it missed. It is sent before all other events.
+        # A replay may ask for events that are no longer stored. This then holds a `lagged` event with the
+        # number of missing events. It is sent first.
         self._gone: PastEvent | None = None
 
     @property
@@ -398,7 +397,7 @@ class _Subscription:
         self.bytes -= len(tail or b"") + _HEADER_BYTES
         if bucket.lagged_seq is None:
             bucket.lagged_seq, bucket.lagged_ts_ms = seq, ts_ms
-            # None reserves the dropped event's place for the `lagged` event that reports the loss.
+            # Leave a placeholder in the queue. It is sent as a `lagged` event, which reports the loss.
             self._entries[seq] = (bucket, None)
         else:
             del self._entries[seq]
@@ -420,9 +419,9 @@ class _Subscription:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # Take the oldest entry. next(iter()) scans past the dict's deleted slots, but that takes only 2 us on
-        # average and is bounded by the dict's size. The alternative, trying each sequence number after the
-        # last one sent, would get slower with every dropped event.
+        # Take the oldest event. next(iter()) has to skip the dict's deleted slots, but that averages 2 us and
+        # is bounded by the dict's size. Probing consecutive sequence numbers instead would get slower with
+        # every dropped event.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0

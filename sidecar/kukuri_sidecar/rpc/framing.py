@@ -1,8 +1,8 @@
-"""Splits input into frames: newline-delimited JSON, or Content-Length headers as editors (LSP) use. No I/O.
+"""Splits input into frames, delimited by newlines or by LSP-style Content-Length headers. Does no I/O.
 
-The first non-blank byte selects the format, and the output uses the same one. A frame over the limit is
-skipped without buffering; only its two ends are returned, and the stream continues after it. The result
-does not depend on how the input was divided into reads.
+The first non-blank input byte selects the format for both input and output. An oversized frame is skipped
+without being buffered, and only its first and last bytes are returned. Parsing continues with the next frame.
+The result does not depend on how the input was divided into reads.
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ from enum import Enum
 from typing import Final, Literal, NamedTuple
 
 MAX_FRAME_BYTES = 1 << 20  # the limit applies to the JSON body, not counting the newline or the header
-# Real headers take about 30 bytes. Exceeding this limit is fatal, because the next frame cannot be located.
+# A typical Content-Length header takes 30 bytes. A header above this limit is fatal, because we cannot tell
+# where the next frame starts.
 MAX_HEADER_BYTES = 4096
 # This many bytes are kept from the start and from the end of an oversized frame, to find its request id.
 END_BYTES = 512
@@ -36,7 +37,7 @@ class OversizeFrame(NamedTuple):
     tail: bytes = b""
 
     def extended(self, data: bytes | bytearray) -> OversizeFrame:
-        """Return a copy whose ``head`` and ``tail`` account for ``data``, the next bytes of the frame."""
+        """Return a copy with ``data`` appended, keeping only the first and last END_BYTES bytes."""
         head, tail = self.head + data[:END_BYTES], self.tail + data[-END_BYTES:]
         return OversizeFrame(head[:END_BYTES], tail[-END_BYTES:])
 
@@ -88,7 +89,7 @@ class Framer:
         return body + b"\n"
 
     def _start(self) -> bool:
-        """Skip a byte order mark and blank lines, then select the format; False if more input is needed."""
+        """Detect the framing, skipping any BOM and blank lines. Return False if more input is needed."""
         buffer = self._buffer
         if self._bom_possible:
             if _BOM.startswith(buffer) and len(buffer) < len(_BOM):

@@ -1,7 +1,7 @@
-"""Logging: a ring of lines for `log.get`, JSON or text on stderr, and `log` events. Never blocks the caller.
+"""Sends log lines to a ring buffer (for `log.get`), to stderr and to subscribers. Never blocks the caller.
 
-Nothing needs to be redacted: the program never logs payloads or secrets, and ids only as ``.short()``.
-Tracebacks go to stderr but not into the ring, because they contain local paths.
+Logs need no redaction, because the program never logs payloads, secrets or full ids. Tracebacks contain local
+paths, so they go to stderr only.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _encoder = msgspec.json.Encoder()
 
 
 class LogLine(Result):
-    """One log line; equal lines in a row are one line with a count."""
+    """One log line. Consecutive identical lines are merged into one, with a repeat count."""
 
     ts_ms: Annotated[int, Meta(description="Unix time of the last occurrence.")]
     level: Annotated[LogLevel, Meta(description="Level.")]
@@ -162,9 +162,10 @@ class LogHandler(logging.Handler):
         self.on_line: Callable[[LogLine], None] | None = None
 
     def follow(self, level: LogLevel, log_format: LogFormat, modules: Sequence[str] = ()) -> None:
-        """Apply the configured levels and format, unless the command line has set them.
+        """Apply the configured log levels and format. Command-line options take precedence.
 
-        ``modules`` holds entries such as ``node.topics=debug``; the last one for a module counts.
+        ``modules`` holds per-module levels such as ``node.topics=debug``. If a module is listed twice, the
+        last level wins.
         """
         self._format = self._chosen_format or log_format
         logging.getLogger(ROOT).setLevel(_LEVELS[self._chosen_level or level])
@@ -175,7 +176,7 @@ class LogHandler(logging.Handler):
             logging.getLogger(f"{ROOT}.{module}").setLevel(name.upper())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
+        """Return (current usage, maximum) for each log buffer, keyed by the buffer's name."""
         return {
             "log_lines": (len(self.ring), MAX_LINES),
             "stderr_lines": (len(self.stderr), MAX_WAITING_LINES),

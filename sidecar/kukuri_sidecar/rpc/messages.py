@@ -1,4 +1,4 @@
-"""JSON-RPC 2.0 messages: parsing with limits, classification, and encoding of answers. No state."""
+"""Stateless helpers that parse and classify JSON-RPC 2.0 messages and encode responses."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def id_of(message: object) -> Id:
 
 
 def recover_ids(frame: Frame) -> Id | list[Id]:
-    """Return the request id of a frame that ``parse`` rejected, or the ids of a batch; None if unknown."""
+    """Recover the request id from a malformed frame. Return a list for a batch, or None on failure."""
     # Unlike msgspec, the json module accepts lone surrogates and NaN. It is imported here to keep
     # start-up fast.
     import json
@@ -84,8 +84,8 @@ def recover_ids(frame: Frame) -> Id | list[Id]:
     except json.JSONDecodeError:
         return None
     except (RecursionError, ValueError):
-        # The nesting is too deep or an integer too long to parse, so search for the id with the regular
-        # expressions that are used for oversized frames.
+        # The frame is nested too deeply or contains a huge integer. Treat it like an oversized frame: search
+        # its first and last bytes for the id.
         return recover_ids(OversizeFrame().extended(frame))
     if not isinstance(message, list):
         return _parse_id(json.dumps(id_of(message)).encode())
@@ -129,10 +129,10 @@ def _plain(value: object) -> object:
 
 
 def _check(members: Iterable[Any], depth: int) -> None:  # the members are arbitrary JSON values
-    """Reject deep nesting and huge integers, which msgspec accepts; 0.2 us for a flat message.
+    """Reject deep nesting and huge integers, because msgspec accepts both.
 
-    All input passes through here, so types are compared with ``is``, which is faster than isinstance. That is
-    safe because msgspec never returns subclasses.
+    This runs on every message and takes 0.2 us for a flat one. It compares types with ``is``, which is faster
+    than isinstance. That is safe because msgspec never returns subclasses.
     """
     if depth > MAX_DEPTH:
         raise ParseError(f"nested deeper than {MAX_DEPTH}", offset=0)

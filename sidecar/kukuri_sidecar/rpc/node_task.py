@@ -27,9 +27,9 @@ _log = logging.getLogger(__name__)
 
 
 def load() -> None:
-    """Import the modules that start-up skipped, mainly the node. Takes about 0.3 s: call it in a thread.
+    """Import the modules that start-up skipped. This blocks for about 0.3 s, so use a thread.
 
-    These are plain import statements, so that a frozen build finds the modules.
+    We use plain import statements so that the bundler of the frozen build can find the modules.
     """
 
     import kukuri_sidecar.node.discovery.local
@@ -64,7 +64,7 @@ class NodeTask:
         return self._loading
 
     async def open(self, options: NodeOptions, emit: Emit) -> Node:
-        """Open the profile, start the node, return once its sockets are bound. Cleans up after an error."""
+        """Open and start the node, and return it once its sockets are bound. Clean up on failure."""
         from kukuri_sidecar.node.node import Node
 
         node = await Node.open(options, emit)
@@ -72,9 +72,9 @@ class NodeTask:
         return node
 
     async def rotate(self, secret: SecretKey, deadline_s: float) -> Node:
-        """Replace the node by one with another identity.
+        """Replace the running node with a new node that uses the key ``secret``.
 
-        Raises the errors of ``rotate_identity``, after which the old node still runs.
+        If ``rotate_identity`` raises, the error propagates and the old node keeps running.
         """
         from kukuri_sidecar.node.identity_rotation import rotate_identity
 

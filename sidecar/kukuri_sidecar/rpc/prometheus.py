@@ -1,6 +1,7 @@
-"""Metrics in Prometheus' text format 0.0.4; names, types and help texts come from the structs.
+"""Renders metrics in the Prometheus text format 0.0.4.
 
-Following Prometheus conventions, milliseconds are converted to seconds and counter names end in ``_total``.
+Names, types and help texts come from the fields of the metrics structs. Following Prometheus conventions,
+milliseconds are converted to seconds and counter names end in ``_total``.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ class _Field(NamedTuple):
 
     name: str
     kind: str
-    label: str  # for a dict field, the name of the Prometheus label that carries the dict's keys
+    # If the field is a dict, its keys become the values of this Prometheus label.
+    label: str
     help: str
 
 

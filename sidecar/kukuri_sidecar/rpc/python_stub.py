@@ -33,9 +33,10 @@ def stub(document: Json) -> str:
 
 
 def _bases(schema: Json) -> Iterator[tuple[str, str]]:
-    """For a schema ``allOf: [header, oneOf: structs]``, yield (struct name, header name) for each struct.
+    """Yield (class name, base class name) for each variant of an ``allOf`` schema.
 
-    Python has no intersection types, so the stub makes each struct inherit from the header.
+    The schema has the form ``allOf: [header, {oneOf: variants}]``. Python has no intersection types, so each
+    generated variant class inherits from the header class.
     """
     if "allOf" in schema:
         header, kinds = schema["allOf"]

@@ -1,7 +1,7 @@
-"""Generates ``rpc-schema/README.md``, the API reference, from the OpenRPC document and the transcripts.
+"""Generates the API reference, ``rpc-schema/README.md``, from the OpenRPC document.
 
-All its content is generated from the structs or recorded from a real process; a test replays the transcripts.
-Imported only to write or check the schema.
+The examples come from transcripts of JSON-RPC sessions with a real process. A test replays those transcripts.
+This module is imported only to write or check the schema.
 """
 
 from __future__ import annotations
@@ -181,8 +181,8 @@ def _method(
 def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
     """Pick an example for each method and event type from the recorded transcripts.
 
-    A method maps to (params, result) of its first successful call, preferring calls with params. An event
-    type maps to (None, its first event).
+    Key: a method name or an event type. Value: (params, result) for a method, or (None, event) for an event
+    type. The first event or successful call wins, but calls with params are preferred.
     """
     out: dict[str, tuple[Json, Json]] = {}
     for text in transcripts:
@@ -211,7 +211,7 @@ def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
 
 
 def _rows(shape: Json, schemas: Json, before: str = "") -> Iterator[tuple[str, str, str, str]]:
-    """Yield (name, type, default, description) for each field, and for nested fields by dotted name."""
+    """Yield (name, type, default, description) for each field. Nested fields get dotted names."""
     required = shape.get("required", [])
     for name, about in shape["properties"].items():
         path, inner = before + name, _struct_in(about, schemas)
@@ -336,7 +336,10 @@ def _cell(text: str) -> str:
 
 
 def _pretty(value: Json, indent: int = 0) -> str:
-    """Return JSON that fits the page width; ids are shortened, and placeholders become ``…``."""
+    """Format an example as JSON that fits the page width.
+
+    Long hex ids are shortened, and placeholders such as ``"<name>"`` become ``…``.
+    """
     line = _LONG_HEX.sub(r"\1…\2", _PLACEHOLDER.sub("…", json.dumps(value, ensure_ascii=False)))
     if indent + len(line) <= MAX_LINE_CHARS or not isinstance(value, list | dict):
         return line

@@ -51,8 +51,8 @@ class Method:
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
         """Check the params, run the handler, and return the encoded result or an awaitable of it.
 
-        Raises InvalidParams for bad params, whatever the handler raises, and TypeError if the result does not
-        have the declared type.
+        Raises InvalidParams for bad params, and TypeError if the result has the wrong type. Exceptions from
+        the handler propagate.
         """
         struct = self._decode(params)
         outcome = self.handler(call, struct) if self._takes_params else self.handler(call)
@@ -117,7 +117,7 @@ def locate(message: str) -> tuple[str, str]:
 
 
 def _renamed(params: Mapping[str, object]) -> Mapping[str, object]:
-    """Accept ``node_id`` as another name of ``endpoint_id``."""
+    """Accept the param ``node_id`` as an alias for ``endpoint_id``."""
     if "endpoint_id" in params:
         raise InvalidParams("node_id: the same as endpoint_id", path="node_id", reason="given twice")
     return {("endpoint_id" if key == "node_id" else key): value for key, value in params.items()}

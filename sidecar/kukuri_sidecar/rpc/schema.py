@@ -1,7 +1,7 @@
-"""Generates the API description from the structs: OpenRPC document, TypeScript and Python types, reference.
+"""Generates the OpenRPC document, TypeScript and Python types, and API reference in ``rpc-schema/``.
 
-``rpc.discover`` and ``--openrpc`` return the same document as ``rpc-schema/openrpc.json``; ``schema --check``
-compares that directory with what this version would write. Imported only when the schema is needed.
+``rpc.discover`` and ``--openrpc`` return the same OpenRPC document. ``schema --check`` verifies that the
+files are up to date. This module is imported on demand.
 """
 
 from __future__ import annotations
@@ -29,8 +29,7 @@ PREPARED = Path(__file__).with_name("openrpc.json")  # this pre-generated file e
 
 Json = dict[str, Any]  # a JSON Schema object, whose values can be any JSON
 
-# Any method can fail with these errors. The exception is NotInitialized, which never comes from methods that
-# work before `initialize`.
+# Errors common to all RPC methods. NotInitialized applies only to methods that require `initialize`.
 COMMON_ERRORS: tuple[type[SidecarError], ...] = (
     errors.ParseError,
     errors.InvalidRequest,
@@ -54,7 +53,7 @@ class CancelParams(Params):
 
 
 class ErrorData(Result):
-    """`error.data` of every error."""
+    """The `error.data` member of every JSON-RPC error response."""
 
     kind: Annotated[
         str,
@@ -107,7 +106,7 @@ def openrpc() -> Json:
 
 @cache
 def openrpc_json() -> bytes:
-    """Return the document as compact JSON, the answer to `rpc.discover`."""
+    """Return the OpenRPC document as compact JSON. This is the result of `rpc.discover`."""
     prepared = _read(PREPARED)
     return msgspec.json.encode(openrpc()) if prepared is None else msgspec.json.format(prepared, indent=-1)
 
@@ -124,7 +123,10 @@ def error_kinds() -> list[type[SidecarError]]:
 
 
 def files(directory: Path | None = None) -> dict[str, bytes]:
-    """Return the content of ``rpc-schema/`` by file name, using the examples in ``directory``."""
+    """Generate the files of ``rpc-schema/`` and return their contents, keyed by file name.
+
+    The API reference takes its examples from ``directory``/examples.
+    """
     from kukuri_sidecar.rpc.python_stub import stub
     from kukuri_sidecar.rpc.reference import reference
     from kukuri_sidecar.rpc.typescript import declarations
@@ -152,7 +154,7 @@ def write(directory: Path) -> list[str]:
 
 
 def stale(directory: Path) -> list[str]:
-    """Return the names of files that are missing or differ from what this version would write."""
+    """Return the names of the generated files in ``directory`` that are missing or out of date."""
     return [name for name, content in files(directory).items() if _read(directory / name) != content]
 
 
@@ -173,8 +175,8 @@ def _schemas() -> Json:
             structs.append(method.result)
     _, components = msgspec.json.schema_components(structs, ref_template=_REF)
     out: Json = dict(sorted(components.items()))
-    # Document the `config` param as a (partial) Config. Its struct declares a plain dict, because the node
-    # validates the values only after merging them with the other configuration sources.
+    # InitializeParams declares `config` as a plain dict, because the node validates it only after merging all
+    # configuration sources. In the schema, give it the more precise type Config.
     out["InitializeParams"]["properties"]["config"]["anyOf"] = [{"$ref": _REF.format(name="Config")}]
     del out["InitializeParams"]["properties"]["config"]["type"]
     out["AnyEvent"] = {

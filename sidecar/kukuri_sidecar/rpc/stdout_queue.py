@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from kukuri_sidecar.rpc.feed import Feed
 
-# Target size of one write, equal to a pipe's capacity on Linux. With larger writes, a new response would wait
-# behind more events.
+# Target size of one write, equal to a pipe's capacity on Linux. A response cannot overtake events that are
+# already being written, so larger writes would delay responses.
 CHUNK_BYTES = 65_536
 MAX_ANSWER_BYTES = 8 << 20  # reading from stdin pauses while this many bytes of responses are queued
 
@@ -25,7 +25,7 @@ class StdoutQueue:
 
     @property
     def has_room(self) -> bool:
-        """Return whether the queued responses are below their size limit, so more requests may be read."""
+        """Whether the response queue is below its size limit. If not, reading from stdin must pause."""
         return self._answer_bytes < MAX_ANSWER_BYTES
 
     @property
@@ -39,7 +39,7 @@ class StdoutQueue:
         return self._answer_bytes + self._feed.queued_bytes
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict that maps the name of each resource limit to (current usage, maximum)."""
+        """Return the response queue's (current size, maximum size) in bytes, keyed by the limit's name."""
         return {"answer_bytes": (self._answer_bytes, MAX_ANSWER_BYTES)}
 
     def answer(self, body: bytes) -> None:

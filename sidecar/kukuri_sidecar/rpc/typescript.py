@@ -1,6 +1,7 @@
 """Generates TypeScript declarations from the OpenRPC document: interfaces, a method map, a union of events.
 
-An emitter of our own needs neither npm nor a network, and our schema uses only a small subset of JSON Schema.
+We use our own generator to avoid depending on npm and the network. It only has to support the small subset of
+JSON Schema that our API uses.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The complete command line. It only declares arguments; each command is imported when it runs."""
+"""Declares all command-line arguments. A subcommand's module is imported only when the subcommand runs."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def make_parser() -> argparse.ArgumentParser:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Run one of ``COMMANDS``; return the exit code."""
+    """Run the subcommand that ``arguments`` selects, and return its exit code."""
     from importlib import import_module
 
     from kukuri_sidecar.terminal.failures import explained

@@ -1,7 +1,7 @@
-"""Earlier messages for ``chat --history``.
+"""Prints past messages for ``chat --history``.
 
-Late messages arrive newest first, and a terminal cannot insert lines above. So they are not printed as they
-arrive: when they stop coming, the sidecar's history is read and printed oldest first.
+Peers send us the messages that we missed ("late" messages), newest first. A terminal cannot insert lines
+above earlier output. So we wait until the transfer ends, then print the stored history oldest first.
 """
 
 from __future__ import annotations
@@ -15,12 +15,14 @@ from kukuri_sidecar.terminal.host import Host, Json, SidecarGone
 
 HISTORY = {"hours": 24, "max_messages": 1000}
 PAGE_MESSAGES = 64  # the largest ``limit`` that ``topic.history`` accepts
-SETTLE_S = 1.0  # a transfer of history counts as complete after this long without a late message
-SETTLE_ROUNDS = 10  # a transfer that is still running after this many waits is printed in parts
+# A history transfer from peers counts as complete after this many seconds of silence.
+SETTLE_S = 1.0
+# If a history transfer lasts longer than SETTLE_ROUNDS * SETTLE_S, print the messages received so far.
+SETTLE_ROUNDS = 10
 
 
 class Backlog:
-    """Decides when the history is printed: at the start, and after each transfer of late messages."""
+    """Decides when to print the chat history: at start-up, and after peers send us missed messages."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -35,7 +37,10 @@ class Backlog:
 
     @contextmanager
     def following(self, show: Callable[[], None]) -> Iterator[None]:
-        """Call ``show`` now, then on a thread after each transfer, including one that the exit cuts short."""
+        """Call ``show`` now, and again from a background thread after each history transfer.
+
+        If the ``with`` block exits during a transfer, ``show`` is called one last time.
+        """
         show()
         thread = threading.Thread(target=self._follow, args=(show,), name="backlog", daemon=True)
         thread.start()
@@ -48,7 +53,8 @@ class Backlog:
             thread.join()
 
     def _follow(self, show: Callable[[], None]) -> None:
-        # The main thread reports these errors when it next calls the sidecar or prints.
+        # These errors are safe to ignore here. The main thread hits and reports the same error on its next
+        # request or print.
         with suppress(SidecarGone, BrokenPipeError):
             while self._wait_for_transfer():
                 is_last = self._is_ending
@@ -57,7 +63,10 @@ class Backlog:
                     return
 
     def _wait_for_transfer(self) -> bool:
-        """Wait until late messages have come and stopped; return False if the chat ends without any."""
+        """Wait until a history transfer has started and gone quiet.
+
+        Return False if the chat ends before a transfer starts.
+        """
         with self._changed:
             self._changed.wait_for(lambda: self._late_messages or self._is_ending)
             for _ in range(SETTLE_ROUNDS):
@@ -70,7 +79,7 @@ class Backlog:
 
 
 def read_history(host: Host, topic_id: str) -> list[Json]:
-    """Return all messages that the sidecar keeps of a topic, oldest first."""
+    """Return all stored messages of a topic, oldest first."""
     messages, before = [], None
     while True:
         page = host.call("topic.history", topic_id=topic_id, before=before, limit=PAGE_MESSAGES)

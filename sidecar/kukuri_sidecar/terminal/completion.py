@@ -43,7 +43,7 @@ compdef _kukuri_sidecar kukuri-sidecar
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the script of one shell."""
+    """Print the completion script for the requested shell."""
     from kukuri_sidecar.terminal.arguments import make_parser
 
     known = dict(_walk(make_parser(), ""))
@@ -52,7 +52,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _walk(parser: argparse.ArgumentParser, path: str) -> Iterator[tuple[str, Words]]:
-    """Yield (subcommand path, completion candidates) recursively. A path is like " serve dht", or empty."""
+    """Yield (path, completion candidates) for ``parser`` and all its subcommands.
+
+    A path lists the subcommands typed so far, such as " serve dht". It is empty at the top level.
+    """
     words: Words = {}
     nested: list[tuple[str, argparse.ArgumentParser]] = []
     for action in parser._actions:

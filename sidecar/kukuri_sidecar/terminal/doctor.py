@@ -47,7 +47,8 @@ TITLES = {  # maps each check id to its title, in display order
     "dns.own_record": "found by DNS",
 }
 
-START_ERRORS = {  # maps an error kind of ``initialize`` to the failed check and its advice id
+# Errors from ``initialize`` are shown as failed checks. Key: error kind. Value: (check id, advice id).
+START_ERRORS = {
     "profile_in_use": ("profile", "profile_in_use"),
     "identity_corrupt": ("profile", "identity_corrupt"),
     "storage_error": ("profile", "disk_unwritable"),
@@ -78,7 +79,11 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
-    """Run the diagnostics. If the node cannot start, list that failure first and use a temporary node."""
+    """Run the diagnostics and return the results.
+
+    If the node cannot start, that failure becomes the first result. The remaining checks then run on a
+    temporary node.
+    """
 
     def on_event(event: Json) -> None:
         results[event["id"]] = event
@@ -90,7 +95,7 @@ def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
     results[first["id"]] = first
     try:
         answer = _diagnose(arguments, {"ephemeral": True, "config": ANY_PORT}, on_event)
-    except RpcError:  # the temporary node fails too if an environment variable causes the error
+    except RpcError:  # a bad environment variable also keeps the temporary node from starting
         answer = {"results": [], "report": ""}
     rest = [one for one in answer["results"] if one["id"] != first["id"]]
     report = f"cannot start: {first['id']}: {first['evidence']}\n{answer['report'] or ''}"

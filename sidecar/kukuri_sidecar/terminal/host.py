@@ -1,4 +1,4 @@
-"""A minimal host application: starts a sidecar, sends requests and passes events on."""
+"""A minimal host application. It starts a sidecar, sends requests, and passes events to a callback."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LEAVE_S = 5.0  # how long to wait before killing the sidecar, which normally exi
 
 
 class RpcError(Exception):
-    """An error answer; ``kind`` names the type of error."""
+    """A JSON-RPC error response from the sidecar. ``kind`` identifies the error."""
 
     def __init__(self, error: Json) -> None:
         super().__init__(error["message"])
@@ -27,7 +27,7 @@ class RpcError(Exception):
 
 
 class SidecarGone(Exception):
-    """The sidecar has ended or does not answer."""
+    """The sidecar process has exited or is not responding."""
 
 
 class Host:

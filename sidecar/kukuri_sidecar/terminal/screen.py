@@ -1,4 +1,7 @@
-"""Terminal output: colours only on a terminal and without NO_COLOR, and no control codes from peers."""
+"""Helpers for terminal output. They strip control characters from untrusted text.
+
+Colours are used only if the output is a terminal and NO_COLOR is unset.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,8 @@ if TYPE_CHECKING:
     from rich.table import Table
     from rich.text import Text
 
-MARKS = {  # symbols for the states of checks and health components
+# Key: the status of a diagnostic check or health component. Value: (colour, symbol).
+MARKS = {
     "ok": ("green", "✔"),
     "warn": ("yellow", "!"),
     "fail": ("red", "✘"),
@@ -45,7 +49,7 @@ def check_rendering() -> None:
 
 
 def mark(state: str, *words: object) -> Text:
-    """Return the symbol of a state in its colour, followed by ``words`` in the default colour."""
+    """Return the coloured symbol for a status such as "ok" or "fail", followed by uncoloured ``words``."""
     from rich.text import Text
 
     colour, sign = MARKS[state]
@@ -53,7 +57,7 @@ def mark(state: str, *words: object) -> Text:
 
 
 def grid(*columns: str) -> Table:
-    """Return a table without lines; ``>`` before a heading aligns its column to the right."""
+    """Return a borderless table with the given headings. Prefix a heading with ``>`` to right-align it."""
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="dim", show_header=any(columns))

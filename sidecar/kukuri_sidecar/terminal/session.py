@@ -10,7 +10,7 @@ from kukuri_sidecar.terminal.host import Host, Json
 
 
 def options_of(arguments: argparse.Namespace) -> Json:
-    """Return the options of ``initialize`` for these arguments."""
+    """Convert command-line arguments to params for the ``initialize`` request."""
     options: Json = {"config": {"bootstrap_peers": arguments.peer} if arguments.peer else {}}
     if arguments.data_dir is None:
         return {"ephemeral": True, **options}
@@ -24,5 +24,5 @@ def initialize(host: Host, options: Json) -> Json:
 
 
 def own_options(arguments: argparse.Namespace) -> list[str]:
-    """Return the arguments for the sidecar's own command line."""
+    """Return the command-line arguments to pass to the sidecar child process."""
     return ["--config", arguments.config] if arguments.config else []

@@ -1,7 +1,7 @@
-"""Text encoding of the standard streams: consoles show every character, files and pipes use UTF-8.
+"""Sets up the text encoding of stdin, stdout and stderr.
 
-On Windows, Python would otherwise encode files and pipes in the system's code page, which lacks most
-characters.
+On Windows, we switch output to files and pipes to UTF-8. Python would otherwise use the system's code page,
+which lacks most characters. Windows consoles already support all of Unicode.
 """
 
 from __future__ import annotations

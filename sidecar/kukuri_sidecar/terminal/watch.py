@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 PERIOD_S = 1.0
-HISTORY = 40  # seconds shown in the graphs
+HISTORY = 40  # the traffic graphs cover this many seconds
 BARS = " ▁▂▃▄▅▆▇█"
 MAX_ROWS = 12  # maximum rows in each of the peer and topic tables, so that both fit on one screen
 ONLINE = {"online": "online", "local_only": "local network", "offline": "no network"}
@@ -30,7 +30,7 @@ SHORT = 10  # ids are shortened to this many characters
 
 @dataclass
 class View:
-    """The latest data of the node, and the history of its traffic."""
+    """The data that ``watch`` displays: the node's current status and its recent traffic rates."""
 
     info: Json = field(default_factory=dict)
     health: Json = field(default_factory=dict)
@@ -41,7 +41,7 @@ class View:
     down: deque[int] = field(default_factory=lambda: deque(maxlen=HISTORY))
 
     def look(self, host: Host) -> None:
-        """Request all data from the sidecar."""
+        """Fetch the node's current info, health, metrics, topics and peers from the sidecar."""
         self.info = host.call("node.info")
         self.health = host.call("health.get")
         self.metrics = host.call("metrics.get")
@@ -52,7 +52,7 @@ class View:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Show the view until Ctrl-C, or for ``--seconds``."""
+    """Display the node's live status until the user presses Ctrl-C or ``--seconds`` have passed."""
     view, screen = View(), console()
     with Host(own_options(arguments)) as host:
         initialize(host, options_of(arguments))
@@ -79,8 +79,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
     """Update the view once a second, for ``seconds`` or until Ctrl-C."""
     is_over = threading.Event()
-    # Ctrl-C sets a flag, because a KeyboardInterrupt can get lost in the imports and finalizers that run
-    # during rendering.
+    # Handle Ctrl-C with a flag. Rendering runs imports and finalizers, which can swallow a KeyboardInterrupt.
     signal.signal(signal.SIGINT, lambda *_: is_over.set())
     ends = time.monotonic() + seconds
     while not is_over.is_set() and time.monotonic() < ends:
@@ -95,7 +94,7 @@ def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
 
 
 def draw(view: View) -> Group:
-    """Render the view."""
+    """Render the node's health, traffic, topics and peers as one screen."""
     from rich.console import Group
     from rich.text import Text
 

@@ -1,7 +1,7 @@
 """The JSON-RPC methods with their params and results, one module for each group.
 
-A method's docstring is public documentation, which ``rpc.schema`` copies. For a fast start, only the methods
-that work before ``initialize`` are imported at first; the rest are imported together with the node.
+``rpc.schema`` copies each method's docstring into the public documentation. To start quickly, the process
+imports only the methods that work before ``initialize``. The rest are imported together with the node.
 """
 
 from __future__ import annotations
@@ -110,5 +110,5 @@ def contract() -> dict[str, Method]:
 
 
 def load() -> None:
-    """Import the remaining methods into ``METHODS``. This takes a few milliseconds: call it in a thread."""
+    """Import all RPC methods and add them to ``METHODS``. This blocks for a few ms, so use a thread."""
     METHODS.update(contract())

@@ -15,7 +15,7 @@ from kukuri_sidecar.rpc.registry import rpc
 
 
 class ConfigGetResult(Result):
-    """The configuration in force."""
+    """The effective configuration."""
 
     config: Annotated[
         dict[str, Any],  # the values are JSON, as described by config.schema.json
@@ -65,7 +65,7 @@ class ConfigSetParams(Params):
 
 
 class ConfigSetResult(Result):
-    """What the patch has changed or, with `dry_run`, would change."""
+    """The changes that `config.set` made. With `dry_run`, the changes that it would make."""
 
     changed: Annotated[
         list[str], Meta(description="Dotted names of the fields whose value in force is different now.")
@@ -81,7 +81,7 @@ class ConfigSetResult(Result):
 
 @rpc("config.get")
 def config_get(call: Call) -> ConfigGetResult:
-    """Return the configuration in force, where each value comes from, and which fields are locked."""
+    """Return the effective configuration, the source of each value, and the locked fields."""
     effective = call.server.node.settings.effective
     return ConfigGetResult(
         config=msgspec.to_builtins(effective.config),
@@ -94,13 +94,12 @@ def config_get(call: Call) -> ConfigGetResult:
 async def config_set(call: Call, params: ConfigSetParams) -> ConfigSetResult:
     """Change the configuration of the running node, without a restart.
 
-    The patch is applied as a whole: if one value is invalid or locked, nothing changes. New entries in
-    `bootstrap_peers` are dialled at once and used by all joined topics.
+    The patch is atomic: if any value is invalid or locked, nothing changes. New `bootstrap_peers` are dialled
+    immediately and used by all joined topics.
 
-    `null` removes a value. To switch off an address family, set `net.bind_v4` or `net.bind_v6` to `"off"`.
-    When one of these two fields changes, connections that peers have opened to this node are closed, because
-    in QUIC only the side that opened a connection can move it to another address; connections that this node
-    has opened continue.
+    `null` removes a value. To disable an address family, set `net.bind_v4` or `net.bind_v6` to `"off"`.
+    Changing either field closes inbound connections, because only a QUIC client can migrate to a new address.
+    Outbound connections stay open.
     """
     configured = await call.server.configure(params.patch, persist=params.persist, dry_run=params.dry_run)
     return ConfigSetResult(changed=list(configured.changed), persisted=configured.is_persisted)

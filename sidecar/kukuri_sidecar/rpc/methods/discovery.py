@@ -66,9 +66,7 @@ class ResolvedAddress(Result):
 
 
 class DiscoveryResolveResult(Result):
-    """What the sources report about the endpoint. Nothing proves that it is reachable there until a
-    connection succeeds.
-    """
+    """The addresses that discovery found for the endpoint. They are unverified until a dial succeeds."""
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The endpoint that was searched for.")]
     addresses: Annotated[
@@ -95,7 +93,7 @@ class DiscoveryPublishParams(Params):
 
 
 class SinkResult(Result):
-    """Result of the publication in one place."""
+    """The result of publishing this node's addresses to one destination, such as the DHT."""
 
     sink: Annotated[Sink, Meta(description="The place, as in the params.")]
     ok: Annotated[bool, Meta(description="true: the record is stored there.")]
@@ -119,13 +117,13 @@ class SinkResult(Result):
 
 
 class DiscoveryPublishResult(Result):
-    """The result for each place."""
+    """Result of `discovery.publish`, with one outcome per destination."""
 
     sinks: Annotated[list[SinkResult], Meta(description="One entry per place, in the order of the params.")]
 
 
 class PublishedRecord(Result):
-    """What this node has published in one place."""
+    """The address record that this node has published to one destination, such as the DHT."""
 
     sink: Annotated[Sink, Meta(description="The place, as in `discovery.publish`.")]
     policy: Annotated[
@@ -185,12 +183,11 @@ class PrivacyDescribeResult(Result):
 
 @rpc("discovery.resolve", errors=(NoAddresses, Offline))
 async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> DiscoveryResolveResult:
-    """Search for the current addresses of an endpoint, in all enabled sources at the same time.
+    """Look up the current addresses of an endpoint, querying all enabled discovery sources in parallel.
 
-    `peer.connect` and `topic.join` do this by themselves when they get an endpoint id without an address.
-    Each result is also sent at once as a `discovery.peer_found` event with the id of this request. Sources
-    that fail are listed in `source_errors`; the error `no_addresses` comes only if no source has found
-    anything.
+    `peer.connect` and `topic.join` do this automatically for an endpoint id without an address. Each result
+    is also sent immediately as a `discovery.peer_found` event, tagged with this request's id. `source_errors`
+    lists the sources that failed. The call fails with `no_addresses` only if no source finds anything.
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     asked_by = call.request_id
@@ -217,7 +214,7 @@ async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> Disco
 async def discovery_publish(call: Call, params: DiscoveryPublishParams) -> DiscoveryPublishResult:
     """Publish this node's addresses now, so that others can find it by its endpoint id.
 
-    This is rarely needed: the node publishes by itself when its addresses change and at regular intervals.
+    This is rarely needed. The node publishes automatically, both periodically and when its addresses change.
     """
     publications = await call.server.node.discovery.publish(params.sinks)
     return DiscoveryPublishResult(
@@ -238,7 +235,8 @@ async def discovery_publish(call: Call, params: DiscoveryPublishParams) -> Disco
 def privacy_describe(call: Call) -> PrivacyDescribeResult:
     """Describe what the node discloses about itself, to whom and for how long.
 
-    The answer lists what was really sent, not only what the configuration permits. Use it for a privacy page.
+    The result lists what the node actually sent, not just what the configuration permits. An application can
+    show it on a privacy page.
     """
     privacy = describe(call.server.node)
     return PrivacyDescribeResult(

@@ -55,7 +55,7 @@ class EventsSubscribeParams(Params):
 
 
 class EventsSubscribeResult(Result):
-    """The subscription exists; its events follow this answer."""
+    """Result of `events.subscribe`. The subscription's events start after this response."""
 
     subscription: Annotated[
         int,
@@ -73,7 +73,7 @@ class EventsUnsubscribeParams(Params):
 
 
 class EventsUnsubscribeResult(Result):
-    """The subscription has ended; none of its events follows this answer."""
+    """Result of `events.unsubscribe`. The subscription sends no events after this response."""
 
     last_seq: Annotated[
         int, Meta(description="`seq` of the last event that matched the filter; 0 if there was none.")
@@ -91,13 +91,13 @@ class EventsUnsubscribeResult(Result):
 def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscribeResult:
     """Receive events as `event` notifications. At most 8 subscriptions can exist.
 
-    Subscribe before you call `initialize`, and you miss no event. The first event of a new subscription never
-    comes before this answer.
+    To receive every event, subscribe before you call `initialize`. A new subscription sends no events before
+    this method's response.
 
-    An application that has lost its state, such as a reloaded web page, can resume its subscription with
-    `subscription` and `after_seq`. The sidecar keeps the last 4096 events of each subscription for this,
-    whether they were sent or not. Events that are no longer stored are counted by one `lagged` event, which
-    comes first. Ignore events that arrive before this answer: they are sent again.
+    To resume a subscription, for instance after a page reload, pass `subscription` and `after_seq`. The
+    sidecar keeps the last 4096 events of each subscription, sent or unsent. If some requested events are no
+    longer stored, the replay starts with a `lagged` event that says how many. Ignore any events that arrive
+    before the response, because the replay repeats them.
     """
     feed = call.server.feed
     number = params.subscription
@@ -115,6 +115,6 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
 
 @rpc("events.unsubscribe", early=True, errors=(UnknownSubscription,))
 def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUnsubscribeResult:
-    """End a subscription. None of its events is sent after this answer."""
+    """End a subscription. It sends no events after this method's response."""
     last_seq, missed = call.server.feed.unsubscribe(params.subscription)
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)

@@ -1,4 +1,4 @@
-"""The method that reads a topic's history, and the parameter of `topic.join` that turns it on."""
+"""The `topic.history` method, and the `history` param of `topic.join`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class HistoryParams(Params):
     ] = 4 << 20
 
     def limits(self) -> HistoryLimits:
-        """Convert the params to the node's type."""
+        """Convert these RPC params to the node's ``HistoryLimits``."""
         return HistoryLimits(self.hours, self.max_messages, self.max_bytes)
 
 
@@ -52,7 +52,7 @@ class TopicHistoryParams(Params):
 
 
 class HistoryMessage(Result):
-    """One kept message. Its signature was verified."""
+    """A message from the topic's history. Its signature has been verified."""
 
     message_id: Annotated[MessageIdHex, Meta(description="Id of the message, the same for all members.")]
     payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
@@ -76,11 +76,11 @@ class TopicHistoryResult(Result):
 
 @rpc("topic.history", errors=(UnknownTopic, ModeMismatch))
 def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
-    """Read the messages that this node keeps of a joined or paused topic, its own included.
+    """Read the stored messages of a joined or paused topic, including those that this node sent.
 
-    The topic must have been joined with `history`; otherwise the error is `mode_mismatch`. The call does not
-    ask other members: what they supply later comes as `topic.message` with `late`. A page of large messages
-    may have fewer than `limit`, so read on until `before` is null.
+    The call fails with `mode_mismatch` unless the topic was joined with `history`. It reads only this node's
+    store. If other members supply missed messages later, those arrive as `topic.message` events with `late`
+    set. Large messages can make a page shorter than `limit`, so keep reading until `before` is null.
     """
     from kukuri_sidecar.wire.envelope import parse_envelope
     from kukuri_sidecar.wire.hashes import message_id

@@ -16,8 +16,9 @@ from kukuri_sidecar.rpc.registry import rpc
 
 
 class HealthGetResult(Health):
-    """Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`,
-    not in error.
+    """Health of the node and its components.
+
+    An inactive node without topics is healthy: it reports `idle` and `ok`.
     """
 
 
@@ -125,17 +126,17 @@ class LogGetResult(Result):
 
 @rpc("health.get")
 def health_get(call: Call) -> HealthGetResult:
-    """Report whether the node works: network, discovery, peers, topics and messages.
+    """Report the health of the node's components: network, discovery, peers, topics and messages.
 
-    A component that gets worse is reported after 5 s, so that a short disturbance does not show; an
-    improvement is reported at once. Every change is also a `health.changed` event.
+    Degradation is reported after 5 s, which hides brief glitches. Recovery is reported immediately. Every
+    change also emits a `health.changed` event.
     """
     return HealthGetResult(**asdict(call.server.node.insight.health()))
 
 
 @rpc("metrics.get")
 def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
-    """Return all counters, current values and usage of limits."""
+    """Return all counters and gauges, and the current usage of each resource limit."""
     figures = call.server.node.insight.figures()
     text = None
     if params.format == "prometheus":
@@ -149,9 +150,9 @@ def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
 async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> DiagnosticsRunResult:
     """Find out why no peers are found or why connections fail.
 
-    The first result is the most likely cause. The checks contact only servers and peers that the
-    configuration or the application names, with about 150 small packets at most. Each result is also sent as
-    a `diagnostics.result` event as soon as it is known.
+    The first result is the most likely cause. The checks contact only servers and peers specified by the
+    configuration or the application. They send at most about 150 small packets. Each check also emits a
+    `diagnostics.result` event as soon as it finishes.
     """
     from kukuri_sidecar.node.diagnostics.examination import examine
 
@@ -183,8 +184,8 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
 def log_get(call: Call, params: LogGetParams) -> LogGetResult:
     """Return the newest log lines.
 
-    The sidecar stores the last 1000 lines; equal lines in a row are stored as one line with a count. Which
-    levels are logged at all is set by `log.level` and `log.modules`.
+    The sidecar stores the last 1000 lines. Consecutive identical lines are merged into one, with a repeat
+    count. The configuration fields `log.level` and `log.modules` control what is logged.
     """
     lines, dropped = call.server.logs.tail(params.level, params.limit)
     return LogGetResult(lines=lines, dropped=dropped)

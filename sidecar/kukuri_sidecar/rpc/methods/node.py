@@ -35,7 +35,7 @@ class IdentityRotateParams(Params):
 
 
 class IdentityRotateResult(Result):
-    """The node continues under a new endpoint id."""
+    """Result of `identity.rotate`: the node's new and previous endpoint ids."""
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The new endpoint id.")]
     previous_endpoint_id: Annotated[
@@ -63,7 +63,7 @@ class NodeTicketParams(Params):
 
 
 class NodeTicketResult(Result):
-    """A ticket for this node."""
+    """Result of `node.ticket`. A ticket is a string that lets others connect to this node."""
 
     ticket: Annotated[str | None, Meta(description="The ticket; null if no suitable address is known yet.")]
     reason: Annotated[
@@ -79,11 +79,11 @@ def node_info(call: Call) -> NodeInfoResult:
 
 @rpc("node.ticket")
 def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
-    """Return a ticket: a string by which others can connect to this node.
+    """Return a ticket: a string that lets others connect to this node.
 
-    Users can send it to each other in any way, such as a chat message or a QR code. Every param that takes a
-    peer also takes a ticket, for instance in `peer.connect` and `topic.join`. Right after the start no
-    address may be known: then `ticket` is null; try again after a `node.changed` event.
+    Users can share a ticket over any channel, such as a chat message or a QR code. A ticket is accepted
+    wherever a peer is expected, for instance in `peer.connect` and `topic.join`. Just after start-up, the
+    node may not know its addresses yet. In that case `ticket` is null; retry after a `node.changed` event.
     """
     ticket, reason = call.server.node.local.ticket(params.kind, params.include)
     return NodeTicketResult(ticket=ticket, reason=reason)
@@ -93,13 +93,15 @@ def node_ticket(call: Call, params: NodeTicketParams) -> NodeTicketResult:
 async def identity_rotate(call: Call, params: IdentityRotateParams) -> IdentityRotateResult:
     """Replace the node's key, and with it its endpoint id. This cannot be undone.
 
-    The node leaves its topics and closes its connections, then joins and connects again under the new id.
-    Configuration, topics and peer settings stay. Queued messages are reported as `failed`, running requests
-    end with the error `cancelled`, and metrics start at zero. A `node.changed` event reports the new id too.
+    The node leaves its topics and closes its connections, then rejoins and reconnects under the new id. It
+    keeps its configuration, topics and per-peer settings. Queued messages are reported as `failed`, running
+    requests fail with `cancelled`, and metrics reset to zero. A `node.changed` event also reports the new id.
 
-    Tickets with the old id stop working, and its published records expire by themselves. An observer who sees
-    the IP address can still tell that both ids belong to the same machine. If the application has passed
-    `secret_key_hex`, the error is `host_identity`: start a new process with another key instead.
+    Old tickets stop working, and the records published under the old id expire. An observer can still link
+    the two ids by their IP address.
+
+    If the application supplied the key as `secret_key_hex`, the call fails with `host_identity`. Start a new
+    process with another key instead.
     """
     require_own_key(call.server.node)
     before = call.server.node.endpoint_id

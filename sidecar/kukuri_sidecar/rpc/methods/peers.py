@@ -70,7 +70,7 @@ class PeerConnectParams(Params):
 
 
 class PeerConnectResult(Result):
-    """The peer is connected, and its endpoint id was verified."""
+    """Result of `peer.connect`. The peer is connected, and its endpoint id has been verified."""
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the peer.")]
     path: Annotated[
@@ -93,7 +93,7 @@ class PeerDisconnectParams(Params):
 
 
 class PeerDisconnectResult(Result):
-    """The connections to the peer are closed."""
+    """Result of `peer.disconnect`. All connections to the peer are now closed."""
 
     was_connected: Annotated[
         bool, Meta(description="true: the peer was connected; false: there was nothing to close.")
@@ -101,7 +101,7 @@ class PeerDisconnectResult(Result):
 
 
 class PeerSetParams(Params):
-    """Params of `peer.set`. Settings that are null or left out keep their value."""
+    """Params of `peer.set`. A null or omitted param leaves the current value unchanged."""
 
     endpoint_id: EndpointIdText
     blocked: Annotated[
@@ -128,7 +128,7 @@ class PeerSetParams(Params):
 
 
 class PeerSetResult(Result):
-    """All settings of the peer, as they are now."""
+    """The peer's `blocked`, `pinned` and `weight` values after `peer.set`."""
 
     blocked: Annotated[bool, Meta(description="true: every connection with the peer is refused.")]
     pinned: Annotated[bool, Meta(description="true: the peer is never disconnected to make room for others.")]
@@ -269,9 +269,9 @@ class PeerListResult(Result):
 async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResult:
     """Connect to a peer, or return the existing connection.
 
-    An endpoint id is enough: without an address, the sidecar searches for one. Members of joined topics are
-    connected automatically; use this method for a peer that the application wants in any case. Such a peer is
-    not disconnected to make room for others.
+    If you pass only an endpoint id, the sidecar looks up the address. The node connects to topic members
+    automatically, so use this method only when you need a specific peer. That peer is never disconnected to
+    make room for others.
     """
     hint = read_peer(params.peer)
     peer = await call.server.node.peers.connect(hint, params.timeout_ms / MS_PER_S, persist=params.persist)
@@ -299,9 +299,9 @@ async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisco
 def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
     """Block, pin or weight a peer.
 
-    Settings take effect at once and are stored in the profile, unless `persist_peers` is off. The peer must
-    be known to this node, see `peer.list`. Messages that a blocked peer writes in a topic can still arrive
-    through other members: only connections are refused.
+    The peer must be known to this node (see `peer.list`). Changes apply immediately and are saved in the
+    profile, unless `persist_peers` is off. Blocking only refuses connections, so other topic members can
+    still forward the blocked peer's messages.
     """
     from kukuri_sidecar.node.peers.opinions import Opinion
 

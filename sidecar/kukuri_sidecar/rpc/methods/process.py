@@ -73,7 +73,7 @@ class InitializeParams(Params):
 
 
 class InitializeResult(Result):
-    """The node is running. Connections, peers and messages are reported by events."""
+    """Result of `initialize`. The node is now running and reports its activity through events."""
 
     api_version: Annotated[int, Meta(description="Version of this API that the sidecar speaks.")]
     version: Annotated[str, Meta(description="Version of the sidecar.")]
@@ -126,7 +126,7 @@ class ShutdownParams(Params):
 
 
 class ShutdownResult(Result):
-    """How the node has stopped. The process exits with code 0 after this answer."""
+    """Result of `shutdown`. The process exits with code 0 after sending this response."""
 
     graceful: Annotated[
         bool,
@@ -147,7 +147,7 @@ class ShutdownResult(Result):
 
 
 class PingResult(Result):
-    """The process responds."""
+    """Result of `ping`."""
 
     uptime_ms: Annotated[int, Meta(description="Milliseconds since the process started.")]
     loop_lag_ms: Annotated[
@@ -172,11 +172,11 @@ class PingResult(Result):
     ),
 )
 async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
-    """Start the node. Most other methods work only after this.
+    """Start the node. Most other methods fail until this call has succeeded.
 
-    The sidecar opens the profile, applies the configuration and binds its UDP sockets. It does not wait for
-    the network, so the answer comes quickly; progress is reported by events. After an error, you can correct
-    the params and call it again.
+    The sidecar opens the profile, applies the configuration and binds its UDP sockets. It responds without
+    waiting for the network, and reports further progress through events. If the call fails, you can correct
+    the params and retry.
     """
     if params.api_version != API_VERSION:
         raise ProtocolMismatch(
@@ -202,8 +202,8 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
 def shutdown(call: Call, params: ShutdownParams) -> Awaitable[ShutdownResult]:
     """Stop the node and end the process.
 
-    The node tells its neighbours that it leaves and closes its connections. After the answer, the process
-    exits with code 0. Closing stdin does the same without an answer.
+    The node notifies its neighbours and closes its connections. The process then responds and exits with code
+    0. Closing stdin triggers the same shutdown, without a response.
     """
     call.after_answer(call.server.leave)
     return _shutdown_result(call, call.server.shutdown(params.deadline_ms / MS_PER_S, call))
@@ -224,7 +224,7 @@ async def _shutdown_result(call: Call, stopping: Awaitable[ShutdownReport | None
 
 @rpc("ping", early=True)
 def ping(call: Call) -> PingResult:
-    """Check that the process responds. It is answered at any time, ahead of all waiting requests."""
+    """Check that the process is responsive. A ping works at any time and skips the request queue."""
     server = call.server
     return PingResult(uptime_ms=server.uptime_ms(), loop_lag_ms=server.loop_lag_ms)
 

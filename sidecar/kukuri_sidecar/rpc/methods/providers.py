@@ -1,4 +1,4 @@
-"""RPC methods that let the application act as a discovery provider, which gets its requests as events."""
+"""RPC methods that let the application act as a discovery provider. Requests reach it as events."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ProviderRegisterParams(Params):
 
 
 class ProviderRegisterResult(Result):
-    """The provider is registered; it receives questions as `provider.request` events."""
+    """Result of `provider.register`. The provider now receives `provider.request` events."""
 
     replaced: Annotated[
         bool,
@@ -54,7 +54,7 @@ class ProviderUnregisterParams(Params):
 
 
 class ProviderUnregisterResult(Result):
-    """The provider receives no more questions."""
+    """Result of `provider.unregister`. The provider receives no further requests."""
 
     was_registered: Annotated[bool, Meta(description="true: a provider of this name was registered.")]
 
@@ -84,7 +84,7 @@ class ProviderRespondParams(Params):
 
 
 class ProviderRespondResult(Result):
-    """The answer was valid."""
+    """Result of a valid `provider.respond` call."""
 
     taken: Annotated[
         bool,
@@ -97,17 +97,18 @@ class ProviderRespondResult(Result):
 
 @rpc("provider.register")
 def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderRegisterResult:
-    """Register a discovery provider: the application itself answers questions about peers.
+    """Register the application as a discovery provider, so that it can answer the node's peer lookups.
 
-    It may use its own server or directory for this. Providers work in addition to the built-in sources.
-    Questions come as `provider.request` events, so subscribe to these first; answer them with
-    `provider.respond` within 10 s. A provider that does not answer does not affect the other sources. At most
-    8 providers can be registered. If the application loses its state, such as a reloaded web page, register
-    the same name again: open questions are repeated.
+    A provider supplements the built-in discovery sources, for instance with the application's own server or
+    directory. An unresponsive provider does not affect the other sources. At most 8 providers can be
+    registered.
 
-    A provider of the kind `admission` is asked about every unknown peer that connects to this node. Answer
-    with `error` to refuse the peer. Any other answer admits it, and so does no answer within 1 s. Until then
-    the peer takes part in no topic.
+    Subscribe to `provider.request` events first, and answer each with `provider.respond` within 10 s. To
+    receive the pending requests again, for instance after a page reload, register the same name again.
+
+    An `admission` provider decides whether to accept each unknown peer that connects. Respond with `error` to
+    refuse the peer. The node admits the peer on any other response, or after 1 s without a response. Until
+    then, the peer cannot take part in any topic.
     """
     providers = call.server.node.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)
@@ -117,10 +118,10 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
 
 @rpc("provider.respond", errors=(InvalidPeer,))
 def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespondResult:
-    """Answer a `provider.request` event, with one or several answers.
+    """Respond to a `provider.request` event. A request may get several responses.
 
-    If one item is invalid, the whole answer is rejected; `index` in the error details names the item, and the
-    question stays open. An answer that comes too late is not an error, see `taken`.
+    One invalid item rejects the whole response, and the request stays pending. `index` in the error details
+    identifies that item. A late response is not an error; it returns `taken: false`.
     """
     taken = call.server.node.providers.respond(
         params.request_id,
@@ -133,5 +134,5 @@ def provider_respond(call: Call, params: ProviderRespondParams) -> ProviderRespo
 
 @rpc("provider.unregister")
 def provider_unregister(call: Call, params: ProviderUnregisterParams) -> ProviderUnregisterResult:
-    """Remove a provider. Its open questions count as failed with `offline`."""
+    """Remove a discovery provider. Its pending requests fail with `offline`."""
     return ProviderUnregisterResult(was_registered=call.server.node.providers.unregister(params.name))

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 
 class RendezvousParams(Params):
-    """How members of a topic find each other without knowing a peer."""
+    """Options for finding a topic's members without a bootstrap peer."""
 
     schemes: Annotated[
         Annotated[list[Scheme], Meta(max_length=3)] | None,
@@ -135,7 +135,7 @@ class TopicJoinParams(Params):
 
 
 class TopicJoinResult(Result):
-    """The topic is being joined. `topic.state` events report when the first neighbour is found."""
+    """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
 
     topic_id: Annotated[TopicIdHex, Meta(description="Id of the topic, for all other calls.")]
     state: Annotated[TopicState, Meta(description="State at this moment, see `topic.list`.")]
@@ -162,7 +162,7 @@ class TopicLeaveParams(Params):
 
 
 class TopicLeaveResult(Result):
-    """The topic is no longer joined."""
+    """Result of `topic.leave`."""
 
     state: Annotated[TopicState, Meta(description="`left` or, with `forget: false`, `paused`.")]
 
@@ -202,7 +202,7 @@ class TopicPublishParams(Params):
 
 
 class TopicPublishResult(Result):
-    """What has happened to the message so far."""
+    """Result of `topic.publish`: the message's id and its delivery status so far."""
 
     message_id: Annotated[
         MessageIdHex,
@@ -233,7 +233,7 @@ class TopicListParams(Params):
 
 
 class TopicInfo(Result):
-    """One topic."""
+    """A joined or paused topic, as listed by `topic.list`."""
 
     topic_id: TopicIdHex
     name: Annotated[
@@ -311,12 +311,12 @@ class TopicListResult(Result):
 
 @rpc("topic.join", errors=(InvalidPeer, ModeMismatch))
 async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
-    """Join a topic, or change a topic that is already joined.
+    """Join a topic, or update the options of a joined topic.
 
-    The answer comes at once; the search for members then runs in the background and is reported by
-    `topic.state` events. Calling it again for a joined topic adds `bootstrap` peers and can change
-    `rendezvous` and `remember`, without an interruption. To change `mode` or `max_message_bytes`, leave the
-    topic first. A paused topic is resumed with its previous settings, except for those that the call sets.
+    The call returns immediately. The node searches for members in the background and reports progress through
+    `topic.state` events. For a joined topic, the call adds `bootstrap` peers and can change `rendezvous` and
+    `remember` without interrupting the topic. To change `mode` or `max_message_bytes`, leave the topic first.
+    Joining a paused topic resumes it, and omitted params keep their previous values.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.topics import JoinRequest
@@ -365,17 +365,18 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
     """Send a message to a topic.
 
-    `accepted` means that the message was handed to at least one neighbour, not that all members have received
-    it. Queued messages are only kept in memory. To send to several topics at once, use a JSON-RPC batch.
+    `accepted` means that the message was passed to at least one neighbour, not that all members received it.
+    Queued messages are kept only in memory. To send to several topics at once, use a JSON-RPC batch.
 
-    Members drop bytes that they saw in the last 90 s. In mode `auto` such a payload is therefore signed, and
-    counts towards the rate of mode `signed`. In mode `raw`, or if the 115 bytes of the envelope do not fit,
-    the call fails with `duplicate_message`.
+    Members drop a message as a duplicate if they saw the same bytes in the last 90 s. In `auto` mode, the
+    node makes a repeated payload unique by wrapping it in a signed envelope of 115 bytes. The message then
+    counts towards the rate limit for signed messages. If the envelope does not fit, or in `raw` mode, a
+    repeated payload fails with `duplicate_message`.
 
-    The error `rate_limited` says in `retry_after_ms` when to try again. It comes above
-    `limits.publish_per_s`, when all neighbours are still busy with earlier messages, and in mode `signed`
-    above 50 messages per second (100 in a burst) over all topics, because receivers reject more from one
-    author.
+    The call fails with `rate_limited` if it exceeds `limits.publish_per_s`, or if all neighbours are still
+    busy with earlier messages. Signed messages are also limited to 50 per second across all topics, with
+    bursts of 100, because receivers reject more from one author. The error's `retry_after_ms` says when to
+    retry.
     """
     published = call.server.node.topics.publish(
         read_topic_id(params.topic_id, "topic_id"),
@@ -392,10 +393,7 @@ def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
 
 @rpc("topic.list")
 def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
-    """List the joined and paused topics.
-
-    Ids in `topic_ids` that are neither are left out of the result.
-    """
+    """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
     only = params.topic_ids
     wanted = None if only is None else [read_topic_id(x, f"topic_ids[{i}]") for i, x in enumerate(only)]
     topics = call.server.node.topics.list(wanted)

@@ -37,7 +37,10 @@ def invalid(path: str, reason: str) -> InvalidParams:
 
 
 def read_peer(text: str, index: int | None = None) -> PeerHint:
-    """Parse an endpoint id, ``id@host:port`` or ticket. Raises InvalidPeer, which reports ``index``."""
+    """Parse an endpoint id, ``id@host:port`` or ticket. Raises InvalidPeer.
+
+    If ``text`` comes from a list, pass its position as ``index`` to include it in the error.
+    """
     from kukuri_sidecar.wire.ticket import parse_peer
 
     try:
