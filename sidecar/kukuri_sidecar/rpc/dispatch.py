@@ -183,7 +183,7 @@ class Dispatcher:
             return reply(None, ())
         call = self._make_call(message.get("id"))
         if kind == "notification":
-            reply = partial(_unheard, reply)
+            reply = partial(_discard_response, reply)
         handler = self._methods.get(name)
         if handler is None:
             return self._answer(name, call, reply, MethodNotFound(f"no method {name[:64]!r}"))
@@ -193,7 +193,7 @@ class Dispatcher:
         error = self._refuse(handler)
         if error is not None:
             return self._answer(name, call, reply, error)
-        if not (handler.early or (handler.is_plain and self._is_next())):
+        if not (handler.early or (handler.is_plain and self._can_run_inline())):
             return self._admit(_Request(name, handler, params, call, reply, size))
         try:
             outcome = handler(call, params)
@@ -205,7 +205,7 @@ class Dispatcher:
         self._track(request)
         self._run(request, _await_early(request, outcome))
 
-    def _is_next(self) -> bool:
+    def _can_run_inline(self) -> bool:
         """Return whether a new request can run inline now without overtaking an earlier request."""
         return self._may_start() and (not self._requests or all(one.has_begun for one in self._requests))
 
@@ -303,7 +303,7 @@ class _Reply(Protocol):
     def __call__(self, body: bytes | None, calls: Sequence[Call], /) -> None: ...
 
 
-def _unheard(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
+def _discard_response(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
     """Discard the response body and call ``reply``, because JSON-RPC notifications get no response."""
     reply(None, calls)
 

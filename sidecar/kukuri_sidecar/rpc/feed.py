@@ -117,7 +117,7 @@ class Feed:
         """
         subscription = self._require(number)
         del self._subscriptions[number]
-        return subscription.last_seq, subscription.untold
+        return subscription.last_seq, subscription.undelivered
 
     def hears(self, event: events.Event) -> bool:
         """Return whether any subscription matches the event."""
@@ -233,9 +233,9 @@ class Feed:
         for subscription in every:
             excess += subscription.bytes + subscription.told.bytes
         while excess > 0:
-            richest = max(every, key=lambda subscription: subscription.told.bytes)
-            if richest.told.bytes:
-                excess -= richest.told.forget()
+            largest = max(every, key=lambda subscription: subscription.told.bytes)
+            if largest.told.bytes:
+                excess -= largest.told.forget()
                 continue
             fullest = max(every, key=lambda subscription: subscription.bytes if subscription.can_lose else -1)
             before = fullest.bytes
@@ -287,10 +287,10 @@ class _Subscription:
     """
 
     __slots__ = (
-        "_again",
         "_buckets",
         "_entries",
-        "_gone",
+        "_gap",
+        "_replay",
         "_topic_ids",
         "_wanted",
         "bytes",
@@ -315,10 +315,10 @@ class _Subscription:
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
-        self._again: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
+        self._replay: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
         # A replay may ask for events that are no longer stored. This then holds a `lagged` event with the
         # number of missing events. It is sent first.
-        self._gone: PastEvent | None = None
+        self._gap: PastEvent | None = None
 
     @property
     def topics(self) -> int:
@@ -326,32 +326,32 @@ class _Subscription:
         return len(self._buckets)
 
     @property
-    def untold(self) -> int:
+    def undelivered(self) -> int:
         """Number of queued events, plus dropped events that were not yet reported to the application."""
-        again = sum(told.counts for told in self._again) + (self._gone.counts if self._gone else 0)
+        replay = sum(told.counts for told in self._replay) + (self._gap.counts if self._gap else 0)
         return (
-            again + self.length - len(self._again) + sum(bucket.missed for bucket in self._buckets.values())
+            replay + self.length - len(self._replay) + sum(bucket.missed for bucket in self._buckets.values())
         )
 
     @property
     def can_lose(self) -> bool:
         """Whether an event can be dropped to make room. Events queued for replay are never dropped."""
-        return self.length > len(self._again)
+        return self.length > len(self._replay)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
         """Queue the stored events with a sequence number above ``after_seq`` to be sent again."""
-        told = [*self.told, *self._again]
-        self.length -= len(self._again)
-        self.bytes -= sum(one.bytes for one in self._again)
+        told = [*self.told, *self._replay]
+        self.length -= len(self._replay)
+        self.bytes -= sum(one.bytes for one in self._replay)
         self.told = EventHistory(one for one in told if one.seq <= after_seq)
-        self._again = deque(one for one in told if one.seq > after_seq)
-        self.length += len(self._again)
-        self.bytes += sum(one.bytes for one in self._again)
-        self._gone = None
-        gone = self.last_seq - after_seq - self.untold
+        self._replay = deque(one for one in told if one.seq > after_seq)
+        self.length += len(self._replay)
+        self.bytes += sum(one.bytes for one in self._replay)
+        self._gap = None
+        gone = self.last_seq - after_seq - self.undelivered
         if gone > 0:
             lagged = _encoder.encode(events.LaggedEvent(topic_id=None, missed=gone))
-            self._gone = PastEvent(after_seq + 1, gone, b'"ts_ms":%d,%b}' % (ts_ms, lagged[1:]), 0)
+            self._gap = PastEvent(after_seq + 1, gone, b'"ts_ms":%d,%b}' % (ts_ms, lagged[1:]), 0)
 
     def _keep(self, told: PastEvent) -> None:
         self.told.append(told)
@@ -408,11 +408,11 @@ class _Subscription:
         """Dequeue the next event as JSON. Return None if the queue is empty or delivery has not started."""
         if not self.is_released:
             return None
-        if self._gone:
-            gone, self._gone = self._gone, None
+        if self._gap:
+            gone, self._gap = self._gap, None
             return _HEADER % (self.number, gone.seq, gone.tail)
-        if self._again:
-            told = self._again.popleft()
+        if self._replay:
+            told = self._replay.popleft()
             self.length -= 1
             self.bytes -= told.bytes
             self._keep(told)

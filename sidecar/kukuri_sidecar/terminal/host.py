@@ -13,8 +13,8 @@ from typing import Any
 
 Json = dict[str, Any]  # a JSON object, whose values can be any JSON
 OnEvent = Callable[[Json], None]
-ANSWER_S = 60.0  # timeout of one request
-LEAVE_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
+REQUEST_TIMEOUT_S = 60.0  # timeout of one request
+EXIT_TIMEOUT_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
 
 
 class RpcError(Exception):
@@ -58,7 +58,7 @@ class Host:
         assert self._process.stdin is not None  # noqa: S101 - Popen was given PIPE
         try:
             self._process.stdin.close()
-            self._process.wait(LEAVE_S)
+            self._process.wait(EXIT_TIMEOUT_S)
         except (OSError, subprocess.TimeoutExpired):
             self._process.kill()
             self._process.wait()
@@ -74,7 +74,7 @@ class Host:
         try:
             self._process.stdin.write(json.dumps(request).encode() + b"\n")
             self._process.stdin.flush()
-            answer = answers.get(timeout=ANSWER_S) if self._reader.is_alive() else None
+            answer = answers.get(timeout=REQUEST_TIMEOUT_S) if self._reader.is_alive() else None
         except (OSError, ValueError, Empty):
             answer = None
         finally:

@@ -21,7 +21,7 @@ def prepare() -> None:
             is_file = sys.platform == "win32" and not stream.isatty()
             stream.reconfigure(encoding="utf-8" if is_file else None, errors="replace")
     if sys.platform == "win32":
-        _understand_escapes()
+        _enable_ansi_escapes()
 
 
 def typed_lines() -> Iterator[str]:
@@ -43,7 +43,7 @@ def _decode(line: bytes) -> str:
     return codecs.code_page_decode(ctypes.windll.kernel32.GetConsoleOutputCP(), line, "replace", True)[0]
 
 
-def _understand_escapes() -> None:
+def _enable_ansi_escapes() -> None:
     """Let a Windows console interpret escape sequences for colours and cursor movements."""
     if sys.platform == "win32":
         import ctypes

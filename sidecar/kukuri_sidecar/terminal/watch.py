@@ -40,7 +40,7 @@ class View:
     up: deque[int] = field(default_factory=lambda: deque(maxlen=HISTORY))
     down: deque[int] = field(default_factory=lambda: deque(maxlen=HISTORY))
 
-    def look(self, host: Host) -> None:
+    def refresh(self, host: Host) -> None:
         """Fetch the node's current info, health, metrics, topics and peers from the sidecar."""
         self.info = host.call("node.info")
         self.health = host.call("health.get")
@@ -58,25 +58,25 @@ def run(arguments: argparse.Namespace) -> int:
         initialize(host, options_of(arguments))
         for topic in arguments.topic:
             host.call("topic.join", topic=topic)
-        looks = _looks(view, host, arguments.seconds or float("inf"))
+        updates = _updates(view, host, arguments.seconds or float("inf"))
         if arguments.json:
-            for _ in looks:
+            for _ in updates:
                 print_json({"health": view.health, "topics": view.topics, "peers": view.peers})
         elif sys.stdout.isatty():
             from rich.live import Live
 
             with Live(console=screen, screen=True, auto_refresh=False) as live:
-                for _ in looks:
+                for _ in updates:
                     live.update(draw(view), refresh=True)
         else:  # stdout is not a terminal, so print only the final state
-            for _ in looks:
+            for _ in updates:
                 pass
             if view.info:
                 screen.print(draw(view))
     return 0
 
 
-def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
+def _updates(view: View, host: Host, seconds: float) -> Iterator[None]:
     """Update the view once a second, for ``seconds`` or until Ctrl-C."""
     is_over = threading.Event()
     # Handle Ctrl-C with a flag. Rendering runs imports and finalizers, which can swallow a KeyboardInterrupt.
@@ -84,7 +84,7 @@ def _looks(view: View, host: Host, seconds: float) -> Iterator[None]:
     ends = time.monotonic() + seconds
     while not is_over.is_set() and time.monotonic() < ends:
         try:
-            view.look(host)
+            view.refresh(host)
         except SidecarGone:
             if is_over.is_set():  # Ctrl-C in a terminal reaches the sidecar too
                 return
