@@ -1,8 +1,8 @@
-"""Types shared by params, results and events: ids, enumerations, bounds, and the bases of all structs.
+"""Types shared by RPC params, results and events: ids, enums, bounds and base classes.
 
-Structs are the only source of types: they decode requests and encode answers, and ``rpc.schema`` generates
-the OpenRPC document and the TypeScript declarations from them. Names are JSON names, durations and instants
-are integer milliseconds (``*_ms``), and an absent optional value is ``null``.
+The API is defined only by msgspec structs. They decode requests and encode responses, and ``rpc.schema``
+generates the OpenRPC document and the TypeScript declarations from them. Fields have the same names in Python
+and JSON. Durations and timestamps are integer milliseconds (``*_ms``). A missing optional value is ``null``.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 
 API_VERSION = 1
 PAGE_LIMIT = 64
-# The longest valid ticket has this length; longer text is rejected before it is parsed.
+# Length of the longest valid ticket (an encoded peer id with addresses). Longer input is rejected unparsed.
 MAX_PEER_TEXT_CHARS = 4096
 MAX_TIMEOUT_MS = 300_000  # the longest timeout that an RPC request may ask for
 

@@ -47,7 +47,7 @@ class DecodeError(ValueError):
         return self.args[2]
 
     def named(self, codec: str) -> DecodeError:
-        """Return a copy of this error that names ``codec``, the outer format being decoded."""
+        """Return a copy of this error with its format name replaced by ``codec``, the enclosing format."""
         return DecodeError(codec, *self.args[1:])
 
 
@@ -68,7 +68,10 @@ class SidecarError(Exception):
         self.details = details
 
     def to_keep(self) -> Self:
-        """Remove traceback and causes, whose frames would keep objects alive, and return the error."""
+        """Drop the traceback and chained exceptions, and return ``self``.
+
+        Otherwise a stored error would keep its stack frames and their local variables alive.
+        """
         self.__traceback__ = self.__cause__ = self.__context__ = None
         return self
 
@@ -140,13 +143,13 @@ class ShuttingDown(SidecarError):
 
 
 class InvalidConfig(SidecarError):
-    """A configuration value is invalid, and nothing was changed; `field` and `index` name it."""
+    """A configuration value is invalid, so nothing was changed. `field` and `index` identify the value."""
 
     kind, code = "invalid_config", 1005
 
 
 class EnvLocked(SidecarError):
-    """An environment variable fixes this `field`. To change it, restart without the variable."""
+    """An environment variable sets this configuration `field`. To change it, restart without the variable."""
 
     kind, code = "env_locked", 1006
 
@@ -158,13 +161,13 @@ class ProfileInUse(SidecarError):
 
 
 class IdentityCorrupt(SidecarError):
-    """The profile's `identity.json` is damaged or readable by other users. Restore it or its mode 0600."""
+    """`identity.json` is damaged or readable by other users. Restore the file, or set its mode to 0600."""
 
     kind, code = "identity_corrupt", 1008
 
 
 class StorageError(SidecarError):
-    """The profile cannot be read or written (`operation`). Check free space and permissions."""
+    """A file `operation` in the profile folder failed. Check free disk space and permissions."""
 
     kind, code, retryable = "storage_error", 1009, True
 
@@ -176,13 +179,13 @@ class UnknownSubscription(SidecarError):
 
 
 class OutcomeUnknown(SidecarError):
-    """The request was interrupted and may have taken effect. Check the state before you repeat it."""
+    """The request was interrupted. Check whether it took effect before you retry."""
 
     kind, code = "outcome_unknown", 1011
 
 
 class HostIdentity(SidecarError):
-    """The key belongs to the application. Start a new process with another `secret_key_hex`."""
+    """A key supplied by the application cannot be rotated. Restart with a different `secret_key_hex`."""
 
     kind, code = "host_identity", 1012
 
@@ -191,13 +194,13 @@ class HostIdentity(SidecarError):
 
 
 class InvalidPeer(SidecarError):
-    """This is no endpoint id, `<id>@host:port` or ticket; `segment` and `reason` say what is wrong."""
+    """The text is not an endpoint id, `<id>@host:port` or ticket; `segment` and `reason` say why."""
 
     kind, code = "invalid_peer", 1100
 
 
 class NoAddresses(SidecarError):
-    """No address is known. Use a ticket, or try again later; `source_errors` says what failed."""
+    """The peer has no known address. Use a ticket or retry later; `source_errors` lists failed lookups."""
 
     kind, code, retryable = "no_addresses", 1101, True
 
@@ -209,7 +212,7 @@ class UnknownPeer(SidecarError):
 
 
 class PeerBlocked(SidecarError):
-    """The peer is blocked by the application or banned for its faults. `peer.set` can allow it."""
+    """The peer is blocked by the application or banned for misbehaviour. Use `peer.set` to allow it."""
 
     kind, code = "peer_blocked", 1103
 
@@ -218,11 +221,11 @@ class PeerBlocked(SidecarError):
 
 
 class TransportError(SidecarError):
-    """Base of all errors of a connection to one peer or server."""
+    """Base class for errors on a connection to a peer or server."""
 
 
 class DialTimeout(TransportError):
-    """No address of the peer answered in time; `tried` lists them. The peer may be offline."""
+    """The dial timed out, so the peer may be offline. `tried` lists the addresses that were dialled."""
 
     kind, code, retryable = "dial_timeout", 1200, True
 
@@ -234,13 +237,13 @@ class HandshakeFailed(TransportError):
 
 
 class IdentityMismatch(TransportError):
-    """Another endpoint answers there: `found` (null: unknown), not `expected`. Get a new ticket."""
+    """The peer at this address has the id `found` (null if unknown), not `expected`. Get a new ticket."""
 
     kind, code = "identity_mismatch", 1202
 
 
 class Refused(TransportError):
-    """The peer refused the connection, for instance because it is full. Try again later."""
+    """The peer refused the connection, for example because of its connection limit. Try again later."""
 
     kind, code, retryable = "refused", 1203, True
 
@@ -285,19 +288,22 @@ class MessageTooLarge(SidecarError):
 
 
 class ModeMismatch(SidecarError):
-    """Leave a topic to change `mode` or `max_message_bytes`. For history, join it `signed` with `history`."""
+    """The call conflicts with the topic's `mode`, `max_message_bytes` or `history`. Leave and rejoin.
+
+    History is available only if the topic is joined in mode `signed` with the `history` param.
+    """
 
     kind, code = "mode_mismatch", 1302
 
 
 class NoNeighbors(SidecarError):
-    """The topic has no neighbour. Publish with `if_isolated: queue`, or after `next_attempt_at_ms`."""
+    """The topic has no neighbours. Publish with `if_isolated: queue`, or retry after `next_attempt_at_ms`."""
 
     kind, code, retryable = "no_neighbors", 1303, True
 
 
 class DuplicateMessage(SidecarError):
-    """Members drop bytes that they saw in the last 90 s. Add a counter to them, or use mode `signed`."""
+    """Peers drop a payload that they saw in the last 90 s. Make each payload unique, or use mode `signed`."""
 
     kind, code = "duplicate_message", 1304
 
@@ -306,7 +312,7 @@ class DuplicateMessage(SidecarError):
 
 
 class LimitReached(SidecarError):
-    """`limit` is at its maximum, `max`. Try again later, or at `retry_at_ms` if that is given."""
+    """The resource named by `limit` is at its maximum, `max`. Retry later (at `retry_at_ms`, if set)."""
 
     kind, code, retryable = "limit_reached", 1400, True
 

@@ -1,4 +1,4 @@
-"""Creation of the event loop that suits the operating system best."""
+"""Creates the best available event loop for the platform."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ def make_runner() -> asyncio.Runner:
     with contextlib.suppress(ImportError):  # frozen builds do not include sniffio
         import sniffio
 
-        # anyio detects asyncio by the current task, which fails in plain callbacks, so name it explicitly.
+        # Tell anyio that we run on asyncio. Its auto-detection needs a current task, so it fails in
+        # callbacks.
         sniffio.thread_local.name = "asyncio"
     if sys.platform == "win32":
         return asyncio.Runner(loop_factory=_WindowsLoop)

@@ -1,4 +1,4 @@
-"""All events. The node emits these structs, ``rpc`` encodes them as they are and derives the schema."""
+"""The events that the node sends to the application. These structs also define the events' JSON schema."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from kukuri_sidecar.figures import Overall, State
 
 
 class EventHeader(Struct):
-    """The fields that every event starts with; those of its type follow in the same object."""
+    """The fields common to all events. Type-specific fields follow in the same JSON object."""
 
     subscription: Annotated[
         int,
@@ -95,9 +95,9 @@ class NodeChangedEvent(NodeStatus, Event, tag="node.changed"):
 
 
 class PeerStateEvent(Event, tag="peer.state"):
-    """A peer was connected or disconnected, is being dialled, or is now reached in another way.
+    """A peer's connection state or path (direct or relayed) has changed.
 
-    At most one such event is sent per peer and second, with the latest state.
+    The event is sent at most once per second for each peer and carries the latest state.
     """
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="Endpoint id of the peer.")]
@@ -132,10 +132,10 @@ class PeerStateEvent(Event, tag="peer.state"):
 
 
 class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
-    """Two running processes use one endpoint id, usually because a profile folder was copied.
+    """Two running processes use the same endpoint id, usually because a profile folder was copied.
 
-    Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is
-    sent at most once in 5 minutes.
+    Each process receives only some of the messages. Stop one process, or give it a new profile folder. This
+    event repeats at most once every 5 minutes.
     """
 
     endpoint_id: Annotated[EndpointIdHex, Meta(description="The id that is used twice: ours or a peer's.")]
@@ -149,9 +149,9 @@ class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
 
 
 class TopicStateEvent(Event, tag="topic.state"):
-    """The state of a topic or its number of neighbours has changed.
+    """A topic's state or neighbour count has changed.
 
-    At most one such event is sent per topic and second, with the latest state.
+    The event is sent at most once per second for each topic and carries the latest state.
     """
 
     topic_id: TopicIdHex
@@ -192,7 +192,7 @@ class HealthChangedEvent(Event, tag="health.changed"):
 
 
 class DiagnosticsResultEvent(Event, tag="diagnostics.result"):
-    """One check of a running `diagnostics.run` is finished. The fields are the same as in its result."""
+    """A `diagnostics.run` request has finished one check. The final response repeats this result."""
 
     request_id: Annotated[str | int | None, Meta(description="`id` of the `diagnostics.run` request.")]
     id: Annotated[CheckId, Meta(description="The check.")]
@@ -231,9 +231,9 @@ class SourceChangedEvent(Event, tag="discovery.source"):
 
 
 class PeerFoundEvent(Event, tag="discovery.peer_found"):
-    """A discovery source has found addresses of a peer, or a possible member of a topic.
+    """A discovery source has found a peer's addresses or a possible topic member.
 
-    The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done.
+    This event is informational. The sidecar automatically dials the peers that it needs.
     """
 
     endpoint_id: Annotated[
@@ -263,7 +263,7 @@ class PeerFoundEvent(Event, tag="discovery.peer_found"):
 
 
 class ProviderRequestEvent(Event, tag="provider.request"):
-    """A question to a provider that the application has registered. Answer it with `provider.respond`."""
+    """A request to a discovery provider that the application registered. Reply with `provider.respond`."""
 
     request_id: Annotated[int, Meta(description="Number of the question, for `provider.respond`.")]
     provider: Annotated[str, Meta(description="Name of the provider.")]
@@ -299,7 +299,7 @@ class ProviderRequestEvent(Event, tag="provider.request"):
 
 
 class PublishedEvent(Event, tag="discovery.published"):
-    """The addresses of this node were published so that others can find it, or this has failed."""
+    """An attempt to publish this node's addresses for discovery has succeeded or failed."""
 
     sink: Annotated[
         Sink,
@@ -340,11 +340,11 @@ class NeighborDownEvent(Event, tag="topic.neighbor_down"):
 
 
 class TopicMessageEvent(Event, tag="topic.message"):
-    """A message of another member has arrived. Each message is delivered once.
+    """A message from another topic member has arrived. Each message is delivered once.
 
-    Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode
-    `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then
-    jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come.
+    Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message
+    waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that
+    messages were lost or delayed. Delayed messages are still delivered.
     """
 
     topic_id: TopicIdHex
@@ -435,7 +435,7 @@ class TopicInvalidEvent(Event, tag="topic.invalid"):
 
 
 class TopicPublishedEvent(Event, tag="topic.published"):
-    """Whether neighbours have received a message that was published with `confirm`, or that was queued."""
+    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set."""
 
     topic_id: TopicIdHex
     message_id: Annotated[
@@ -468,9 +468,9 @@ class LogEvent(Event, tag="log"):
 
 
 class LaggedEvent(Event, tag="lagged"):
-    """Events were lost because the application read too slowly. Its `seq` is that of the first lost event.
+    """Events were dropped because the application read too slowly. `seq` identifies the first of them.
 
-    If `topic_id` is null, state events may be among them: read the current state with `health.get`,
+    If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`,
     `peer.list` and `topic.list`.
     """
 

@@ -26,7 +26,7 @@ def alias(text: str) -> Meta:
 
 
 def by(label: str, text: str) -> Meta:
-    """Return the field metadata of a dict of metrics, whose keys become the Prometheus label ``label``."""
+    """Return the field metadata for a dict of metrics. Its keys become values of the Prometheus ``label``."""
     return Meta(description=text, extra={"label": label})
 
 
@@ -43,7 +43,7 @@ class Latency(Struct):
 
 
 class DhtFigures(Struct):
-    """Mainline DHT, IPv4 and IPv6 together."""
+    """Mainline DHT metrics, combined for IPv4 and IPv6."""
 
     queries: Annotated[int, counter("Queries sent, one packet each.")]
     responses: Annotated[int, counter("Responses received to these queries.")]
@@ -65,7 +65,7 @@ class DhtFigures(Struct):
 
 
 class LookupFigures(Struct):
-    """Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
+    """Lookup metrics for one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
 
     queries: Annotated[
         int,
@@ -79,7 +79,7 @@ class LookupFigures(Struct):
 
 
 class RendezvousFigures(Struct):
-    """Search for members of topics that are not known yet."""
+    """Metrics for rendezvous, which discovers new members of a topic."""
 
     lookups: Annotated[int, counter("Searches started.")]
     candidates: Annotated[int, counter("Possible members found: addresses or endpoint ids.")]
@@ -96,7 +96,7 @@ class RendezvousFigures(Struct):
 
 
 class ConnectionFigures(Struct):
-    """Connections to peers. Two connections to the same peer count once."""
+    """Peer connection metrics. Two connections to the same peer count as one."""
 
     active: Annotated[int, gauge("Connected peers.")]
     direct: Annotated[int, gauge("Connected peers that are reached directly.")]
@@ -120,7 +120,7 @@ ConfigOrigin = Literal["default", "bundle", "user", "host", "env"]
 
 
 class BootstrapFigures(Struct):
-    """The peers in `bootstrap_peers` of the configuration."""
+    """Metrics for the configured `bootstrap_peers`."""
 
     source: Annotated[
         ConfigOrigin,
@@ -133,7 +133,7 @@ class BootstrapFigures(Struct):
 
 
 class GossipFigures(Struct):
-    """Messages of all topics together, including topics that were left."""
+    """Gossip metrics, summed over all current and former topics."""
 
     joins: Annotated[int, counter("Topics joined.")]
     published: Annotated[int, counter("Messages sent by the application.")]
@@ -156,7 +156,7 @@ class GossipFigures(Struct):
 
 
 class RpcFigures(Struct):
-    """Communication between the application and the sidecar."""
+    """Metrics for the JSON-RPC connection between the application and the sidecar."""
 
     requests: Annotated[int, counter("Requests and notifications received from the application.")]
     errors: Annotated[int, counter("Requests answered with an error.")]
@@ -166,7 +166,7 @@ class RpcFigures(Struct):
 
 
 class BandwidthFigures(Struct):
-    """Network traffic over the last 5 seconds, and messages held back for lack of bandwidth."""
+    """Bandwidth metrics: traffic over the last 5 seconds, and messages delayed for lack of bandwidth."""
 
     up_bytes_per_s: Annotated[int, gauge("Bytes sent per second.")]
     down_bytes_per_s: Annotated[int, gauge("Bytes received per second.")]
@@ -178,7 +178,7 @@ class BandwidthFigures(Struct):
 
 
 class ProcessFigures(Struct):
-    """The sidecar process."""
+    """Resource usage of the sidecar process."""
 
     rss_bytes: Annotated[int | None, gauge("Resident memory in bytes; null except on Linux.")]
     cpu_ms: Annotated[int, counter("Processor time used by all threads, in milliseconds.")]
@@ -190,7 +190,7 @@ class ProcessFigures(Struct):
 
 
 class Level(Struct):
-    """Usage of one limit."""
+    """How much of a limited resource is in use."""
 
     used: Annotated[
         int,
@@ -295,7 +295,7 @@ class Components(Struct):
 
 
 class PeerHealth(Struct):
-    """Connected peers."""
+    """Summary of the connected peers in the health report."""
 
     connected: Annotated[int, Meta(description="Number of connected peers.")]
     direct: Annotated[int, Meta(description="How many of them are reached directly.")]
@@ -315,7 +315,7 @@ class TopicHealth(Struct):
 
 
 class MessageHealth(Struct):
-    """Rate of messages, over all topics."""
+    """Message rates, summed over all topics."""
 
     in_per_s_1m: Annotated[
         float, Meta(description="Messages received per second, averaged over the last minute.")

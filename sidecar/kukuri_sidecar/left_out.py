@@ -10,9 +10,10 @@ from types import ModuleType
 
 @contextmanager
 def left_out(modules: Mapping[str, Mapping[str, object]]) -> Iterator[None]:
-    """Within the block, make imports of ``modules`` (module name -> attributes) return stub modules.
+    """Make imports of the given modules return stubs inside the ``with`` block.
 
-    Modules that are already loaded are not replaced. Imports after the block get the real modules.
+    Each key of ``modules`` is a module name, and its value holds the stub's attributes. Modules that are
+    already loaded are not replaced. Imports after the block get the real modules.
     """
     empty = {name: ModuleType(name) for name in modules if name not in sys.modules}
     for name, module in empty.items():

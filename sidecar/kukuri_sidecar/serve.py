@@ -1,7 +1,7 @@
-"""The ``serve`` commands: each runs a server for a private network instead of serving a host application.
+"""The ``serve`` subcommands, which run servers (such as a relay or DHT nodes) for a private network.
 
-It prints one line of JSON with its addresses and ends on SIGTERM or when stdin closes, like every sidecar.
-Only the modules of the chosen server are imported.
+Each command prints its addresses as one line of JSON. It exits on SIGTERM or when stdin closes. Only the
+modules of the chosen server are imported.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
 
 
 def run(arguments: argparse.Namespace, runner: Callable[[], asyncio.Runner]) -> int:
-    """Serve, then exit the process. Returns an exit code only if the start failed."""
+    """Run the chosen server until the process exits. Return an exit code only if start-up fails."""
     from kukuri_sidecar.rpc.lifetime import EndWatch
 
     end = EndWatch(0, os.getppid())

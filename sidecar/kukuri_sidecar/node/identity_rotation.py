@@ -1,4 +1,4 @@
-"""Identity rotation: replaces the running node by a node with a new key and the same state.
+"""Identity rotation: restarts the node with a new key, keeping its topics, peers and configuration.
 
 Other peers see the old endpoint id leave and a new endpoint id join.
 """
@@ -24,7 +24,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 
 
 def require_own_key(node: Node) -> None:
-    """Raise HostIdentity if the host application supplied the key, which we then must not rotate."""
+    """Raise HostIdentity if the application supplied the secret key. We must not rotate such a key."""
     if node.opened.identity == "host":
         raise HostIdentity("the host gave the key: start a new process with another one")
 
@@ -83,7 +83,7 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
 
 
 def _with_known_peers(state: StartupState, peers: PeerPool) -> StartupState:
-    """Return the startup state with everything learned about other peers up to the shutdown."""
+    """Return a copy of ``state`` updated with what the old node knew about its peers at shutdown."""
     book, freshness = AddressBook(), Freshness(wall_ms)
     book.adopt(state.book)
     freshness.restore(state.freshness.newest().items())

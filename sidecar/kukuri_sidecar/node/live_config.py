@@ -19,7 +19,7 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext
 
 
 class Configured(Struct, frozen=True):
-    """Result of a configuration change: changed fields (such as ``dht.mode``) and whether it was saved."""
+    """Result of a configuration update: which fields changed, and whether the update was saved to disk."""
 
     changed: tuple[str, ...]
     is_persisted: bool
@@ -35,9 +35,9 @@ class LiveConfig:
         self._endpoint = endpoint
 
     async def apply(self, patch: Layer, *, persist: bool = False, dry_run: bool = False) -> Configured:
-        """Apply the whole patch or, if an error occurs, nothing.
+        """Apply a configuration patch atomically: on error, nothing changes.
 
-        Raises InvalidConfig (also for an address that cannot be bound), EnvLocked and StorageError.
+        Raises InvalidConfig, EnvLocked or StorageError. An address that cannot be bound causes InvalidConfig.
         """
         async with self.lock:
             change = self._settings.propose(patch, persist=persist)
@@ -55,7 +55,7 @@ class LiveConfig:
             return Configured(change.changed, is_persisted)
 
     async def change_port(self) -> None:
-        """Rebind the sockets configured with port 0 to new ports. Raises InvalidConfig if that fails."""
+        """Move each socket that uses an OS-assigned port to a new port. Raises InvalidConfig on failure."""
         async with self.lock:
             self._update_services(self._bind(self._settings.config, anew=True))
 

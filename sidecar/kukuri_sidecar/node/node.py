@@ -67,8 +67,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        # Insight (health monitoring) must start early, or it would miss the moment when a discovery source
-        # first becomes healthy and emit no event for it.
+        # Start health monitoring (Insight) early. Otherwise it would emit no event when a discovery source
+        # first becomes healthy.
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
@@ -100,7 +100,7 @@ class Node:
             raise
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Bind the sockets, then serve until cancelled. ``task_status`` is started once the node serves.
+        """Bind the sockets, start the services, call ``task_status.started()`` and run until cancelled.
 
         Raises InvalidConfig when an address cannot be bound.
         """

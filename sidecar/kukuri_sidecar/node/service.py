@@ -25,20 +25,21 @@ class NetworkChange(Flag):
     """Kinds of change in the node's connectivity that services are notified of."""
 
     MOVED = auto()  # the interfaces or the default route changed, or the machine woke from sleep
-    INTERFACE_LOST = auto()  # an address that connections may have used is gone
+    INTERFACE_LOST = auto()  # a local IP address disappeared, which may break connections
     ADDRESSES = auto()  # the addresses at which peers can dial us changed
     HOME_RELAY = auto()
     REBOUND = auto()  # our sockets were replaced
     UDP_RETURNED = auto()  # UDP was blocked and works again
-    DHT_RESTARTED = auto()  # the DHT was enabled, disabled or rejoined; its lookups were cancelled
-    DHT_REPLACED = auto()  # new bootstrap nodes put us into a different DHT, which lacks our records
+    DHT_RESTARTED = auto()  # the DHT was enabled, disabled or restarted, cancelling pending lookups
+    # The bootstrap nodes changed, so we joined a different DHT network that does not have our records yet.
+    DHT_REPLACED = auto()
 
 
 class Service:
     """Base class of the node's long-running components. Overriding each hook is optional."""
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Work until cancelled. The next service starts when this one has called ``task_status.started``."""
+        """Run until cancelled. Call ``task_status.started()`` to let the next service start."""
         task_status.started()
 
     async def stop(self, deadline: float) -> None:
@@ -58,7 +59,7 @@ class Service:
         return {}
 
     def observable(self) -> Sequence[str]:
-        """Return English sentences on what this service reveals to others, for ``privacy.describe``."""
+        """Return sentences for the privacy report that describe what this service reveals to others."""
         return ()
 
 

@@ -1,4 +1,4 @@
-"""Builds a node's startup state (settings, identity, saved data) from its options and profile folder."""
+"""Loads the configuration, secret key and saved data that a node needs to start."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ class TopicState(StrEnum):
     JOINING = "joining"  # the first join attempt is running
     JOINED = "joined"  # we have at least one gossip neighbour
     ISOLATED = "isolated"  # we have no gossip neighbour and keep trying to join
-    PAUSED = "paused"  # we left the topic but keep its settings for a later join
+    PAUSED = "paused"  # we left the topic but remember its join options so that we can rejoin
     LEFT = "left"
 
 
@@ -42,7 +42,11 @@ class PeerState(StrEnum):
 
 
 class LocalFacts(Struct, frozen=True):
-    """Status of LAN discovery: counts of multicast links and of received messages (including our own)."""
+    """Status of LAN discovery.
+
+    ``links`` counts the network links that we multicast on. ``heard`` counts received multicast messages,
+    including our own.
+    """
 
     links: int
     heard: int
@@ -50,7 +54,11 @@ class LocalFacts(Struct, frozen=True):
 
 
 class RelayFacts(Struct, frozen=True):
-    """Our home relay, the number of configured relays, and how many of them refuse or do not answer."""
+    """Status of our relay connections.
+
+    ``home`` is the URL of the relay through which peers reach us. ``wanted`` counts the configured relays.
+    ``failing`` counts the configured relays that reject us or do not respond.
+    """
 
     home: str | None = None
     wanted: int = 0

@@ -1,4 +1,4 @@
-"""Timers of the node: one task serves the deadlines of all services."""
+"""A timer queue that runs the timers of all services in a single task."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.proto.core import Timers
 
 
 class TimerQueue:
-    """One timer per key, due at a monotonic time. ``run`` calls the timers' actions in deadline order."""
+    """Holds at most one timer per key. ``run`` fires the timers in deadline order, on the monotonic clock."""
 
     def __init__(self) -> None:
         self._timers: Timers[Hashable] = Timers()
@@ -21,7 +21,10 @@ class TimerQueue:
         self._alarm = MovableTimer()
 
     def set(self, key: Hashable, at: float, action: Callable[[float], None]) -> None:
-        """Schedule ``action(now)`` for time ``at``, replacing any timer of ``key``; ``inf`` only cancels."""
+        """Schedule ``action(now)`` for time ``at``, replacing any existing timer for ``key``.
+
+        If ``at`` is infinite, just cancel the existing timer.
+        """
         if at == inf:
             self.cancel(key)
             return

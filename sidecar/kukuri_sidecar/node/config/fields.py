@@ -1,4 +1,7 @@
-"""The configuration fields: one struct per group, with JSON names, units in names and bounds in the types."""
+"""The configuration schema, with one struct per section.
+
+Field names match the JSON keys and include their unit. The type annotations declare the valid ranges.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 MAX_BOOTSTRAP_PEERS = 64
-# This bind address disables IPv4 or IPv6. A patch cannot use null for that, as null unsets the field.
+# Setting a bind address to this value disables IPv4 or IPv6. We cannot use null for this purpose, because
+# null in a configuration update means "unset the field".
 OFF = "off"
 
 
@@ -121,7 +125,7 @@ class ConnectConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class GossipConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Defaults and limits of topics."""
+    """Default options and limits for gossip topics."""
 
     mode: Annotated[
         Mode, Meta(description="Default of `mode` in `topic.join`: whether messages are signed.")
@@ -214,7 +218,7 @@ LEAST_CAP_BYTES_PER_S = 8_192
 
 
 class BandwidthConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Limits for the whole network traffic of the node, including what it does for others."""
+    """Bandwidth limits for all of the node's traffic, including traffic on behalf of other nodes."""
 
     up_bytes_per_s: Annotated[
         int,
@@ -244,7 +248,7 @@ class BandwidthConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class AdmissionConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Conditions for unknown peers that connect to this node."""
+    """Requirements that unknown peers must meet to connect to this node."""
 
     pow_bits: Annotated[
         int,
@@ -266,7 +270,7 @@ PUBLIC_BOOTSTRAP_NODES = (
 
 
 class DhtConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server."""
+    """Options for BitTorrent's Mainline DHT, which finds peers and topic members without a server."""
 
     bootstrap_nodes: Annotated[
         list[str],
@@ -302,7 +306,7 @@ class DhtConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class DnsConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Search for the addresses of an endpoint by DNS."""
+    """Options for looking up a peer's addresses in DNS."""
 
     origins: Annotated[
         list[str],
@@ -366,7 +370,7 @@ class LocalConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
 
 class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Which addresses this node publishes in which place, so that others can find it by its endpoint id."""
+    """Controls which of this node's addresses are published, and where. Peers look them up by endpoint id."""
 
     dns_pkarr: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],
@@ -440,7 +444,7 @@ class RelayConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
 
 class RendezvousConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How members of a topic find each other without knowing a peer."""
+    """Options for discovering a topic's members when none of them is known yet."""
 
     schemes: Annotated[
         list[Scheme],

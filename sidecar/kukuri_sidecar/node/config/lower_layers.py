@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfi
 from kukuri_sidecar.wire.addr import SocketAddr
 
 DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
-# A stream's send buffer has room for one gossip peer's full queue plus two messages of the maximum size.
+# Size of a QUIC stream's send buffer. It fits a peer's full gossip queue plus two maximum-size messages.
 MAX_STREAM_BACKLOG_BYTES = 3 << 20
 # A peer may open at least this many unidirectional streams, however low the topic limit is.
 MIN_STREAMS = 128
@@ -40,12 +40,12 @@ def quic_limits(config: Config) -> QuicLimits:
 
 
 def gossip_config(config: Config) -> GossipCoreConfig:
-    """Return the initial settings of the gossip core."""
+    """Return the initial configuration of the gossip state machine."""
     return GossipCoreConfig(membership=MembershipConfig(active_view=config.gossip.active_view))
 
 
 def dht_config(config: Config) -> DhtCoreConfig:
-    """Return the settings of our DHT node."""
+    """Derive the DHT node's mode and limits from ``config``."""
     ours = DhtCoreConfig(mode=config.dht.mode, max_in_flight=config.limits.dht_queries)
     cap = config.bandwidth.up_bytes_per_s
     if not cap:
@@ -54,7 +54,7 @@ def dht_config(config: Config) -> DhtCoreConfig:
 
 
 def uses_dht(config: Config) -> bool:
-    """Return whether to use the DHT: not in relay-only mode, as it would reveal our IP address."""
+    """Return whether to use the DHT. Relay-only mode disables it, because it would reveal our IP address."""
     return config.enable_dht and config.relay.mode != "only"
 
 
@@ -66,7 +66,7 @@ def binds(config: Config) -> tuple[SocketAddr | None, SocketAddr | None]:
 
 
 def cannot_bind(exc: OSError) -> InvalidConfig:
-    """Return an InvalidConfig that names the field whose address could not be bound."""
+    """Convert a bind error into an InvalidConfig for ``net.bind_v4`` or ``net.bind_v6``."""
     address = str(exc.filename)
     field = "net.bind_v6" if address.startswith("[") else "net.bind_v4"
     return InvalidConfig(f"{field}: {address}: {exc.strerror}", field=field, index=None)

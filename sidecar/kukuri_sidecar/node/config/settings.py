@@ -1,4 +1,4 @@
-"""Settings of a running node: all layers, the configuration in force, and proposed changes."""
+"""Holds a running node's configuration layers, and validates, saves and applies changes to them."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ CONFIG_FILE = "config.json"
 
 
 class ConfigChange(Struct, frozen=True):
-    """A validated configuration patch; ``changed`` names the fields whose effective value it changes."""
+    """A validated configuration patch. ``changed`` lists the fields that get a new effective value."""
 
     effective: Effective
     changed: tuple[str, ...]
     host: Layer
     user: Layer
-    # Maps a field name such as "net.bind_v4" to its new value; None unsets the field.
+    # Key: a field name such as "net.bind_v4". Value: the new value, or None to unset the field.
     patch: Mapping[str, object]
 
 
@@ -80,9 +80,9 @@ class Settings:
         return ConfigChange(effective, tuple(changed), host, user, changes)
 
     def save(self, change: ConfigChange) -> bool:
-        """Write the patch to the profile's file; return False without a profile. Raises StorageError.
+        """Write the change to the profile's configuration file. Return False if there is no profile.
 
-        Everything else in the file is kept, including fields of newer versions.
+        The rest of the file is preserved, including fields written by newer releases. Raises StorageError.
         """
         if self._profile is None:
             return False

@@ -1,5 +1,5 @@
-"""Diagnostics: finds out why peers are not found or connections break.
+"""Diagnostics that explain why peers are not found or connections break.
 
-Probes collect facts; they are bounded in time and packets and contact only configured hosts. Checks evaluate
-those facts without I/O. A root cause is reported before the failures that follow from it.
+Probes collect data. They contact only configured hosts, with limits on time and packet count. Checks then
+evaluate the data without I/O. Root causes are reported before their symptoms.
 """

@@ -1,4 +1,4 @@
-"""Runs the requested checks, each as soon as the probes it needs are done."""
+"""Runs diagnostic checks. Each check starts as soon as its probes have finished."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def diagnose(
     async def probe(name: str) -> None:
         try:
             await PROBES[name](node, found)
-        except Exception:  # A crashed probe must not abort the run; the checks do without its result.
+        except Exception:  # If a probe crashes, the checks still run without its result.
             _log.exception("the probe %s failed", name)
         done.add(name)
         judge_ready()

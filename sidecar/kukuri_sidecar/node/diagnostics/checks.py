@@ -1,8 +1,8 @@
 """Diagnostic checks: pure functions that turn probe results into verdicts.
 
-A check is skipped if another check already explains its failure; for example, no peer can answer when UDP is
-blocked. A verdict's evidence text contains no address, id or path, except in ``topic.same_id``, whose purpose
-is to let users compare topic ids.
+A check is skipped if another check already explains its failure. For example, no peer can answer when UDP is
+blocked. For privacy, verdicts contain no addresses, ids or paths. The exception is ``topic.same_id``, which
+lists topic ids so that users can compare them.
 """
 
 from __future__ import annotations
@@ -28,15 +28,14 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-# Our clock may differ from a server's by this much. The value is below the 90 s for which signed messages are
-# valid, and well above the 1 s resolution of HTTP dates.
+# Tolerated clock skew between us and a server. It is below the 90 s lifetime of a signed message, and well
+# above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
-# If two peers' clocks differ by more than this, the peer whose clock is behind rejects the other's signed
-# messages as dated in the future.
+# Tolerated clock skew between peers. A peer rejects signed messages dated further than this in the future.
 MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
 # Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
-MIN_FREE_BYTES = 10 << 20  # Warn if less disk space is free; the profile folder can grow to 8 MB.
+MIN_FREE_BYTES = 10 << 20  # Warn below this much free disk space. A profile can grow to 8 MB.
 MAX_TOPICS_SHOWN = 8
 HEARD = (Reach.ANSWERED, Reach.ODD, Reach.REFUSED)
 
@@ -97,7 +96,10 @@ def udp_egress(found: Found) -> CheckVerdict:
 
 
 def clock_skew(found: Found) -> CheckVerdict:
-    """Compare our clock with those of servers and peers; a single peer cannot prove that ours is wrong."""
+    """Compare our clock with the times that servers and peers report.
+
+    If only one peer disagrees, we just warn, because that peer's clock may be the wrong one.
+    """
     by_servers, peers = _clock_by_servers(found), found.now.ahead_of_peers_s
     if _is_failing(by_servers) or not peers:
         return by_servers
@@ -179,7 +181,7 @@ def profile(found: Found) -> CheckVerdict:
 
 
 def limits(found: Found) -> CheckVerdict:
-    """Check whether the peer limit prevents needed connections, or the topic limit is reached."""
+    """Fail if ``max_peers`` blocks connections that we need. Warn if the topic limit is reached."""
     now = found.now
     refused = [peer for peer in found.peers or () if peer.error == LimitReached.kind]
     used, most = now.limits["max_peers"]
@@ -227,13 +229,13 @@ def peer_version(found: Found) -> CheckVerdict:
 
 
 def bootstrap_each(found: Found) -> CheckVerdict:
-    """Check that every peer named by the configuration or the application can be reached."""
+    """Check that we can reach the bootstrap peers and the peers that the application supplied."""
     if not found.peers:
         return _skipped("none is named")
     for cause, reason in ((udp_egress, "no UDP"), (relay_each, "no relay")):
         if _is_failing(cause(found)):
             return _skipped(reason)
-    # Ignore dial errors that another check reports; the `limits` check reports LimitReached.
+    # These dial errors are ignored here because other checks report them (`limits` reports LimitReached).
     known = {LimitReached.kind}
     # If macOS denies local network access, dials fail with Offline. Ignore those errors, because the
     # `local.multicast` check reports their cause.
@@ -250,7 +252,7 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     return CheckVerdict("warn" if reached else "fail", f"{evidence}; {kinds}", advice)
 
 
-# Maps a dial's error kind to an advice id. The first match wins, so the most specific cause comes first.
+# Key: a dial error kind. Value: the id of the advice to show. Earlier, more specific errors take priority.
 _PEER_ADVICE = {
     IdentityMismatch.kind: "peer_wrong_identity",
     Refused.kind: "peer_refused",
@@ -316,7 +318,7 @@ def dht_bootstrap(found: Found) -> CheckVerdict:
 
 
 def dht_own_record(found: Found) -> CheckVerdict:
-    """Check that our record can be read from the DHT."""
+    """Check that our published address record can be read back from the DHT."""
     record = found.own_record
     if record is None or not record.is_published:
         return _skipped("nothing is published there yet")
@@ -328,7 +330,7 @@ def dht_own_record(found: Found) -> CheckVerdict:
 
 
 def dns_own_record(found: Found) -> CheckVerdict:
-    """Check that our record can be read by DNS."""
+    """Check that our published address record can be resolved through DNS."""
     if found.resolver is None or found.resolver.reach is not Reach.ANSWERED:
         return _skipped("no DNS")
     if found.resolver.has_record:
@@ -423,7 +425,7 @@ def udp_inbound(found: Found) -> CheckVerdict:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One check. ``needs`` names the probes that must finish first; if empty, it runs at once."""
+    """A diagnostic check. It runs as soon as all the probes listed in ``needs`` have finished."""
 
     id: CheckId
     judge: Callable[[Found], CheckVerdict]
@@ -481,7 +483,7 @@ def _is_failing(verdict: CheckVerdict) -> bool:
 
 
 def _lonely(now: Snapshot) -> bool:
-    """Return whether we have no gossip neighbour in some topic, although the first join attempt is over."""
+    """Return whether any topic is isolated, meaning it has no neighbours after its first join attempt."""
     return any(topic.state is TopicState.ISOLATED for topic in now.topics)
 
 

@@ -1,4 +1,4 @@
-"""One diagnostic run, from the first snapshot of the services to the report."""
+"""Runs the diagnostics against the node's services and optionally builds a text report."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class Reach(StrEnum):
 
 
 def best(reaches: list[Reach]) -> Reach:
-    """Return the best of several outcomes; an empty list means that the name did not resolve."""
+    """Return the best probe outcome among a host's addresses, or NO_NAME if the host has no addresses."""
     return min(reaches, key=list(Reach).index, default=Reach.NO_NAME)
 
 
@@ -105,8 +105,8 @@ class Snapshot:
     inbound: int
     dht_requests_served: int
     dht_good_nodes: int
-    # Our external port as DHT nodes report it, for IPv6 (key True) and IPv4 (key False). The value is None if
-    # they report different ports.
+    # Key: True for IPv6, False for IPv4. Value: our external port as seen by DHT nodes, or None if they
+    # disagree.
     public: Mapping[bool, int | None]
     has_public_address: bool  # True if one of this machine's interfaces has a public IP address.
     interfaces: int
@@ -117,10 +117,10 @@ class Snapshot:
     is_multicast_port_taken: bool = False
     is_local_network_forbidden: bool = False  # True if macOS denies this app access to the local network.
     is_port_mapped: bool = False  # the router forwards a port to us
-    # Has one entry per connected peer that reported its time: the seconds by which our clock is ahead.
+    # How many seconds our clock is ahead of each connected peer's. Peers that sent no time are omitted.
     ahead_of_peers_s: tuple[float, ...] = ()
     copy_reports: int = 0  # Number of peers that recently reported a second process with our endpoint id.
-    copied_peers: int = 0  # Number of peers whose endpoint id we recently saw in two processes.
+    copied_peers: int = 0  # Number of peer ids that we recently saw two processes use at once.
 
 
 @dataclass(slots=True)

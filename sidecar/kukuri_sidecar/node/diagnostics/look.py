@@ -11,7 +11,7 @@ from kukuri_sidecar.node.insight.insight import Insight
 
 
 def look(node: ProbeContext, insight: Insight) -> Snapshot:
-    """Return the current state of everything that the checks use."""
+    """Return a snapshot of the node's configuration, health, topics and connectivity for diagnostics."""
     services, health, addresses = node.services, insight.health(), local_addresses()
     dht = services.dht.figures()
     local = services.discovery.local_network

@@ -12,12 +12,12 @@ from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.insight.insight import Insight
 
-# The report omits the evidence of these checks: it lists topic ids, and anyone who knows an id can join.
+# The report omits the details of these checks. They contain topic ids, which would let any reader join.
 PRIVATE = ("topic.same_id",)
 
 
 def write_report(results: Sequence[DiagnosticsResultEvent], insight: Insight, settings: Settings) -> str:
-    """Return check results, health and metrics as text, and the names of the configured fields."""
+    """Return a text report of check results, health, metrics and the names of the configured options."""
     health, figures = insight.health(), insight.figures()
     components = msgspec.to_builtins(health.components)
     dials, dht = figures.connections, figures.dht

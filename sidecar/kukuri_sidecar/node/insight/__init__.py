@@ -1,5 +1,5 @@
-"""Insight: metrics, health and privacy disclosures of the node.
+"""The node's metrics, health and privacy report.
 
-Each service keeps plain counters and reports the usage of its limits through ``fill``. The ``insight`` module
-reads both; the ``health`` module derives the node's health from one reading a second, without I/O.
+Each service keeps counters and reports its resource usage through ``Service.fill``. The ``insight`` module
+samples both. The ``health`` module derives the node's health from one sample per second, without I/O.
 """

@@ -23,18 +23,18 @@ SETTLE_S = 5.0
 # A component may stay "starting" this long. A public DHT lookup takes 2 to 8 s and a dial up to 10 s, and
 # each may need a retry.
 GRACE_S = 30.0
-MIN_GOOD_NODES = 8  # The DHT counts as degraded with fewer good nodes than this in its routing table.
+MIN_GOOD_NODES = 8  # The DHT is degraded if its routing table has fewer good nodes (BEP 5) than this.
 DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
 # Health stays degraded for this long after an event was dropped or a publish call was rate-limited.
 LAG_S = 60.0
 # UDP counts as unhealthy once we have been sending for this long without receiving any datagram.
 SILENCE_S = 30.0
-# UDP counts as broken only after this many unanswered or rejected datagrams; fewer could all have been
-# addressed to one dead or unroutable peer.
+# At least this many datagrams must go unanswered or fail to send before we report UDP as broken. A smaller
+# number could be caused by a single unreachable peer.
 MIN_EVIDENCE = 8
-# DNS or pkarr goes from degraded to failed once each of its servers has failed this many times in a row.
+# DNS or pkarr discovery is reported as failed once every server has failed this many times in a row.
 MAX_FAILURES = 3
-# The application counts as reading too slowly once this much output is queued for it.
+# We report the application as a slow reader once this many bytes are queued for it.
 SLOW_HOST_BYTES = 1 << 20
 
 _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
@@ -42,7 +42,7 @@ _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Input of one health check. The field of a disabled component (``dht``, ``dns``, ...) is None."""
+    """The counters and flags from which health is computed. Disabled components (e.g. ``dht``) are None."""
 
     online: Online
     topics: TopicHealth
@@ -80,7 +80,8 @@ class HealthVerdict(Struct, frozen=True):
     state: State
     detail: str
     last_error: str | None = None
-    is_certain: bool = False  # If true, a worse state is reported at once instead of after SETTLE_S.
+    # If True, report a deterioration immediately instead of waiting SETTLE_S to see whether it lasts.
+    is_certain: bool = False
 
 
 OFF = HealthVerdict("disabled", "switched off")
@@ -92,30 +93,31 @@ class Shown:
 
     verdict: HealthVerdict
     since: float
-    # A worse state that is not reported until it has lasted SETTLE_S, and the time at which it began.
+    # A deterioration that is not reported yet, as (new state, start time). It must last SETTLE_S first.
     worse: tuple[State, float] | None = None
 
 
 @dataclass(slots=True)
 class _Times:
-    """When each condition relevant to health began or last occurred, in monotonic seconds.
+    """Monotonic timestamps of events that affect health, such as the last DHT response.
 
-    The times are found by comparing successive readings of the counters.
+    The events are detected by comparing successive samples of the counters.
     """
 
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
-    # The send time of the first datagram since we last received anything; None if we have sent none.
+    # When we sent the oldest unanswered datagram. Receiving any datagram resets this to None.
     unanswered: float | None = None
     unanswered_from: int = 0  # The value of `datagrams_sent` before the first unanswered datagram.
-    refused_from: int = 0  # The value of `datagrams_refused` at the last successful send.
+    # Total number of datagrams that the OS had refused to send, as of the last successful send.
+    refused_from: int = 0
     lagged: float = -inf
     limited: float = -inf
     written: float = -inf
-    # When we began to have joined topics but no connected peer. None while we have a peer or no topic.
+    # Start of the current period without connected peers. None if a peer is connected or no topic is joined.
     lonely: float | None = None
-    # The total number of failed dials at the start of the current period without peers (see `lonely`).
+    # The failed-dial count at the start of the current period without connected peers.
     failures_before: int = 0
     isolated: float | None = None
     local_on: float = inf
@@ -194,7 +196,7 @@ class HealthWatch:
 
 
 def judge(facts: Facts, times: _Times, now: float) -> dict[str, HealthVerdict]:
-    """Return the current verdict for every component, before the delay against flapping is applied."""
+    """Return each component's instantaneous health. The caller debounces the results."""
     return {
         "dht": _dht(facts, times, now),
         "dns": _servers(facts.dns, "server"),
@@ -348,7 +350,10 @@ def _rpc(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 
 
 def _show(shown: Shown, verdict: HealthVerdict, now: float) -> bool:
-    """Update ``shown``, delaying a worse state by ``SETTLE_S``; return whether the reported state changed."""
+    """Apply ``verdict`` to a component's reported health, and return whether its state changed.
+
+    A deterioration normally takes effect only after it has lasted ``SETTLE_S``.
+    """
     before, after = shown.verdict.state, verdict.state
     if after == before:
         shown.verdict, shown.worse = verdict, None

@@ -91,7 +91,7 @@ class NodeView(Protocol):
 
 
 class Insight(Service):
-    """Computes metrics and health. The RPC layer sets the ``host`` callback to report its status."""
+    """Computes the node's metrics and health. Reads RPC statistics through the ``host`` callback."""
 
     def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus
@@ -104,7 +104,7 @@ class Insight(Service):
         self._due = anyio.Event()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Observe the services now and after every ``tick``, until cancelled."""
+        """Update health and rates at start-up and after every ``tick`` call, until cancelled."""
         task_status.started()
         while True:
             self._due = anyio.Event()
@@ -117,7 +117,7 @@ class Insight(Service):
         self._due.set()
 
     def observe(self) -> Facts:
-        """Update the health, emit events for what changed, and return the facts it is based on."""
+        """Sample the services' counters, update the node's health and emit any changes. Return the sample."""
         now, facts = anyio.current_time(), self.facts()
         self._rates.note(now, self._flows())
         changes = self._health.observe(facts, now)
@@ -132,7 +132,7 @@ class Insight(Service):
         return facts
 
     def health(self) -> Health:
-        """Return the current health; changes since the last observation are emitted as events too."""
+        """Recompute and return the node's health. Emits events if the health has changed."""
         facts, judged, now = self.observe(), self._health, anyio.current_time()
         counters = self._services.topics.counters
         *_, received, published = self._rates.per_s(now, self._flows(), MINUTE_S)
@@ -165,7 +165,7 @@ class Insight(Service):
         )
 
     def facts(self) -> Facts:
-        """Collect the input of the health check."""
+        """Collect the counters and flags from which the node's health is computed."""
         services, host = self._services, self.host()
         config, profile, dials = services.settings.config, services.profile, services.endpoint.dials
         udp, tallies = services.endpoint.udp_counters, services.discovery.tallies

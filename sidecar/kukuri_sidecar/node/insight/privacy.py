@@ -1,4 +1,4 @@
-"""Privacy report: collects from every service what it discloses about us, to whom and for how long."""
+"""The privacy report, which lists what each service reveals about us, to whom and for how long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Growth rates of counters over the last seconds or the last minute."""
+"""Per-second rates of counters over a sliding window of up to one minute."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Rates:
             self._notes.append((now, totals))
 
     def per_s(self, now: float, totals: Sequence[int], window_s: float) -> list[float]:
-        """Return each counter's growth per second since ``window_s`` ago, or since the first sample."""
+        """Return each counter's per-second rate, using the samples from the last ``window_s`` seconds."""
         then, before = next(((at, noted) for at, noted in self._notes if now - at <= window_s), (now, totals))
         seconds = max(now - then, STEP_S)
         return [(total - earlier) / seconds for total, earlier in zip(totals, before, strict=True)]

@@ -29,22 +29,22 @@ PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
 RECORDS_FILE = "records.json"
-# At most this many topics are restored, which is the highest value that the setting limits.topics allows.
+# Maximum number of topics to restore. It equals the upper bound of the `limits.topics` option.
 MAX_TOPICS = 1024
 # At most this many peers are saved. Keep the documentation of the setting `persist_peers` in sync.
 MAX_PEERS = 1024
-# At most this many record timestamps are saved, as many as node.discovery.freshness keeps in memory.
+# Maximum number of address record timestamps to save. It matches the limit in node.discovery.freshness.
 MAX_RECORDS = 1_000
 MAX_PEER_AGE_MS = 30 * 24 * 3600 * 1000
 MS_PER_S = 1000
-# A crash loses the changes of at most this many seconds. Unchanged files are not rewritten.
+# Seconds between saves, which bounds how much a crash can lose. Unchanged files are not rewritten.
 SAVE_INTERVAL_S = 5.0
 
 _log = logging.getLogger(__name__)
 
 
 class RememberedPeer(Entry, frozen=True):
-    """A peer that we last authenticated at the address ``host`` at Unix time ``seen_ms``."""
+    """A saved peer. We last authenticated it at address ``host``, at Unix time ``seen_ms``."""
 
     endpoint_id: HexId
     host: str
@@ -68,7 +68,7 @@ class RememberedPeer(Entry, frozen=True):
 
 
 class RememberedOpinion(Entry, frozen=True):
-    """The saved settings that the application chose for a peer with ``peer.set``."""
+    """A peer's saved ``blocked``, ``pinned`` and ``weight`` values, as set by the ``peer.set`` RPC."""
 
     endpoint_id: HexId
     blocked: bool = False
@@ -82,7 +82,7 @@ class RememberedOpinion(Entry, frozen=True):
 
     @property
     def opinion(self) -> Opinion:
-        """The saved per-peer settings as an ``Opinion``."""
+        """The peer's ``blocked``, ``pinned`` and ``weight`` values, bundled as an ``Opinion``."""
         return Opinion(self.blocked, self.pinned, self.weight)
 
 
@@ -132,8 +132,8 @@ def held_opinions(opinions: Opinions) -> list[RememberedOpinion]:
 def held_bans(reputation: Reputation, wall_ms: WallMs) -> list[RememberedBan]:
     """Return the peers that are banned for misconduct."""
     now, now_ms = anyio.current_time(), wall_ms()
-    # FALSE_HISTORY is saved as MALFORMED so that the ban survives a downgrade: release 0.1.0 drops bans whose
-    # reason it does not know.
+    # Release 0.1.0 does not know the ban reason FALSE_HISTORY and would drop the ban after a downgrade. Save
+    # the reason as MALFORMED instead.
     saved_as = {Fault.FALSE_HISTORY: Fault.MALFORMED}
     return [
         RememberedBan(
@@ -223,7 +223,7 @@ class Memory(StateFiles):
         self.save(PEERS_FILE, _PeersFile(VERSION, list(peers)[-MAX_PEERS:]))
 
     def save_opinions(self, opinions: Iterable[RememberedOpinion]) -> None:
-        """Overwrite the saved per-peer settings. Raises StorageError when the write fails."""
+        """Save each peer's ``blocked``, ``pinned`` and ``weight`` values. Raises StorageError."""
         self.save(OPINIONS_FILE, _OpinionsFile(VERSION, list(opinions)))
 
     def save_bans(self, bans: Iterable[RememberedBan]) -> None:

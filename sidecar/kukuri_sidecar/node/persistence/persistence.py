@@ -83,7 +83,7 @@ class Autosave(Service):
 
     async def stop(self, deadline: float) -> None:
         """Save a final time, before shutdown makes the node leave its topics."""
-        # After a failed start, the topics may be only partly restored and must not overwrite the file.
+        # Skip saving if start-up failed: a partly restored topic list would overwrite the complete one.
         if self._has_started:
             await self.keeper.save()
             self.keeper.is_on = False

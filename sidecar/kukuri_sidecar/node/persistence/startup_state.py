@@ -46,7 +46,7 @@ class StartupState:
     bans: Sequence[RememberedBan]
     dht: Mapping[bool, SavedNode]  # the saved DHT state per address family; the key is True for IPv6
     topics: Sequence[RememberedTopic]
-    # Ids of the entries in ``topics`` that are joined now but are not saved for the next restart.
+    # Ids of the topics to join for this run only. They appear in ``topics`` but are not saved to disk.
     transient_topics: frozenset[str] = frozenset()
     wanted: tuple[EndpointId, ...] = ()  # peers that the application asked to connect to in this run
     kept: tuple[EndpointId, ...] = ()  # peers that the application asked us to dial after every restart

@@ -17,12 +17,12 @@ class Entry(msgspec.Struct, frozen=True):
     """Base class of the list entries in a state file."""
 
     def key(self) -> Hashable:
-        """Return the entry's unique key within the list. Raises DecodeError for malformed text."""
+        """Return the key used to detect duplicates in the list. Overrides may raise DecodeError."""
         return getattr(self, self.__struct_fields__[0])  # type: ignore[no-any-return] # it is a hex id
 
 
 if TYPE_CHECKING:
-    Entries: TypeAlias = list  # for mypy it is a plain list, so that callers can pass lists
+    Entries: TypeAlias = list  # mypy sees a plain list, so callers can pass ordinary lists
 else:
 
     class Entries(list[_EntryT]):
@@ -30,9 +30,10 @@ else:
 
 
 def without_unreadable(content: object, type_: type[_FileT]) -> tuple[_FileT, list[str]]:
-    """Convert plain JSON to ``type_``; return it, and a reason for every entry that was left out.
+    """Convert the parsed JSON ``content`` to ``type_``, dropping invalid and duplicate list items.
 
-    The same entries are removed from ``content``. Raises msgspec.ValidationError for any other error.
+    Return the struct and one error message per dropped item. The items are also removed from ``content`` in
+    place. Any other invalid data raises msgspec.ValidationError.
     """
     reasons: list[str] = []
 

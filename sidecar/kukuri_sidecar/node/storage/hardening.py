@@ -11,9 +11,9 @@ _log = logging.getLogger(__name__)
 
 
 def harden() -> None:
-    """Disable core dumps and debugger access in the frozen build; a run from source keeps both.
+    """Disable core dumps and debugger access to protect the secret key. Applies to PyInstaller builds only.
 
-    Python cannot wipe memory: root and the owner of the application's process can still read the key.
+    Python cannot wipe memory, so root and the user who runs the application can still read the key.
     """
     if not getattr(sys, "frozen", False) or sys.platform == "win32":
         return

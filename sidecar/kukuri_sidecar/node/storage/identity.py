@@ -1,4 +1,4 @@
-"""Our identity: the Ed25519 key from the application, from the profile, or created for this run only."""
+"""The node's Ed25519 key, which is supplied by the application, stored in the profile, or ephemeral."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _IdentityFile(msgspec.Struct):
     secret_key_hex: str
 
     def __repr__(self) -> str:
-        return f"_IdentityFile(version={self.version})"  # keeps the secret out of tracebacks with locals
+        return f"_IdentityFile(version={self.version})"  # omit the secret, as tracebacks may print locals
 
 
 class _AnyVersion(msgspec.Struct):
@@ -74,7 +74,7 @@ class KeySearch:
         self._bits = pow_bits
 
     def run(self) -> SecretKey:
-        """Return a key with enough proof of work, or the last key tried if ``is_over`` aborts the search."""
+        """Return a key with enough proof of work. If ``is_over`` is set first, return the last key tried."""
         while True:
             secret = SecretKey(os.urandom(SEED_BYTES))
             if self.is_over or proof_bits(secret.endpoint_id) >= self._bits:
@@ -101,9 +101,10 @@ def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:
 
 
 def choose(seed: bytes | None, profile: Profile | None) -> tuple[SecretKey, Origin]:
-    """Return the key for ``seed`` if given, else the profile's key (blocking I/O), else an ephemeral key.
+    """Return the node's secret key and where it came from.
 
-    The application's key is not written to disk: the application keeps it in its own keychain.
+    Use ``seed`` if given, then the profile's key (blocking I/O), and otherwise a new ephemeral key. The seed
+    is never written to disk, because the application stores it in its own keychain.
     """
     if seed is not None:
         return SecretKey(seed), "host"

@@ -27,7 +27,7 @@ _FileT = TypeVar("_FileT", bound=Struct)
 
 
 class StateFiles:
-    """Reads each file once, and writes it when its content has changed. Blocks on the disk: use a thread."""
+    """Loads and saves the profile's JSON files, skipping redundant writes. Blocking: call from a thread."""
 
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
@@ -38,9 +38,9 @@ class StateFiles:
         self.warnings: list[str] = []
 
     def load(self, name: str, type_: type[_FileT]) -> _FileT | None:
-        """Return a file's content without unreadable entries.
+        """Load the JSON file ``name`` as ``type_``, skipping invalid list items.
 
-        Returns None when the file does not exist or is damaged as a whole. Damage is added to ``warnings``.
+        Return None if the file is missing or cannot be decoded. Any corruption is reported in ``warnings``.
         """
         try:
             data = self._profile.read(name)

@@ -13,10 +13,10 @@ Json: TypeAlias = Any  # any JSON value
 
 
 def strangers(raw: Json, known: object) -> dict[str, Json]:
-    """Return the fields of the JSON object ``raw`` that its decoded struct ``known`` does not declare.
+    """Return the fields that were ignored when the JSON object ``raw`` was decoded into ``known``.
 
-    Unknown fields of a nested struct are at ``result[field]``; for a list of structs they are at
-    ``result[field][entry id]``.
+    A nested struct's unknown fields are stored at ``result[field]``. A list item's unknown fields are stored
+    at ``result[field][item id]``.
     """
     if not isinstance(known, msgspec.Struct) or not isinstance(raw, dict):
         return {}
@@ -34,7 +34,10 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
 
 
 def with_strangers(value: Json, found: dict[str, Json]) -> Json:
-    """Merge the unknown fields in ``found`` back into the JSON ``value``, skipping deleted list entries."""
+    """Return the JSON ``value`` with the unknown fields in ``found`` merged back in.
+
+    If a list item has been deleted from ``value``, its unknown fields are dropped.
+    """
     if isinstance(value, list):
         return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]
     if not isinstance(value, dict):

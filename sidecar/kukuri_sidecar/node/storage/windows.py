@@ -18,7 +18,7 @@ if sys.platform == "win32":
     _advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
 
     def close_to_others(path: Path) -> None:
-        """Let only the user of this process open a file. Raises OSError if the disk has no access lists."""
+        """Restrict a file to the current user. Raises OSError if the file system does not support ACLs."""
         _check(_advapi32.SetFileSecurityW(str(path), DACL_SECURITY_INFORMATION, _ours_alone()))
 
     @cache
