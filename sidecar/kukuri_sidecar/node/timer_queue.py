@@ -41,9 +41,9 @@ class TimerQueue:
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
         """Fire timers as they become due, until cancelled."""
         task_status.started()
-        await self._alarm.serve(self._timers.deadline, self._keep)
+        await self._alarm.serve(self._timers.deadline, self._fire_due)
 
-    def _keep(self, now: float) -> None:
+    def _fire_due(self, now: float) -> None:
         # The loop is bounded, so that an action that keeps rescheduling itself cannot block the event loop.
         for _ in range(len(self._timers)):
             if (key := self._timers.pop_due(now)) is None:

@@ -185,7 +185,7 @@ def limits(found: Found) -> CheckVerdict:
     now = found.now
     refused = [peer for peer in found.peers or () if peer.error == LimitReached.kind]
     used, most = now.limits["max_peers"]
-    if refused or (used >= most and _lonely(now)):
+    if refused or (used >= most and _has_isolated_topic(now)):
         return CheckVerdict(
             "fail", f"{used} of {most} peers are connected, others are wanted", "max_peers_reached"
         )
@@ -271,7 +271,7 @@ def topic_same_id(found: Found) -> CheckVerdict:
         shown.append(f"and {len(topics) - MAX_TOPICS_SHOWN} more")
     evidence = "; ".join(shown)
     is_met = any(peer.error is None for peer in found.peers or ())
-    if is_met and _lonely(found.now) and not _is_failing(udp_egress(found)):
+    if is_met and _has_isolated_topic(found.now) and not _is_failing(udp_egress(found)):
         return CheckVerdict("warn", evidence, "compare_topic_ids")
     return CheckVerdict("ok", evidence)
 
@@ -281,7 +281,7 @@ def bootstrap_configured(found: Found) -> CheckVerdict:
     count = len(found.now.config.bootstrap_peers)
     if count or found.peers:
         return CheckVerdict("ok", f"{_count(count, 'peer')} in the configuration")
-    if _lonely(found.now):
+    if _has_isolated_topic(found.now):
         return CheckVerdict("warn", "none, and a topic has found nobody", "no_bootstrap")
     return CheckVerdict("ok", "none is needed")
 
@@ -293,7 +293,7 @@ def dht_enabled(found: Found) -> CheckVerdict:
     """Check that the DHT is enabled."""
     if found.now.config.enable_dht:
         return CheckVerdict("ok", "switched on")
-    if found.now.connected and not _lonely(found.now):
+    if found.now.connected and not _has_isolated_topic(found.now):
         return CheckVerdict("ok", "switched off; peers are found without it")
     return CheckVerdict("warn", "switched off", "dht_off")
 
@@ -482,7 +482,7 @@ def _is_failing(verdict: CheckVerdict) -> bool:
     return verdict.status == "fail"
 
 
-def _lonely(now: Snapshot) -> bool:
+def _has_isolated_topic(now: Snapshot) -> bool:
     """Return whether any topic is isolated, meaning it has no neighbours after its first join attempt."""
     return any(topic.state is TopicState.ISOLATED for topic in now.topics)
 

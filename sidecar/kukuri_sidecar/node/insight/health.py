@@ -116,7 +116,7 @@ class _Times:
     limited: float = -inf
     written: float = -inf
     # Start of the current period without connected peers. None if a peer is connected or no topic is joined.
-    lonely: float | None = None
+    no_peers_since: float | None = None
     # The failed-dial count at the start of the current period without connected peers.
     failures_before: int = 0
     isolated: float | None = None
@@ -147,7 +147,7 @@ class HealthWatch:
     def observe(self, facts: Facts, now: float) -> Changes:
         """Update the health and return what changed. The first observation reports no changes."""
         is_first = self._before is None
-        self._note_times(facts, self._before or facts, now)
+        self._update_times(facts, self._before or facts, now)
         self._before = facts
         changed: dict[str, State] = {}
         for name, verdict in judge(facts, self._times, now).items():
@@ -162,7 +162,7 @@ class HealthWatch:
         is_other = before != (self.overall, self.online)
         return Changes() if is_first else Changes(changed, is_other)
 
-    def _note_times(self, facts: Facts, before: Facts, now: float) -> None:
+    def _update_times(self, facts: Facts, before: Facts, now: float) -> None:
         times = self._times
         if facts.dht is None:
             times.dht_on, times.dht_answered = inf, -inf
@@ -183,11 +183,11 @@ class HealthWatch:
             times.limited = now
         if facts.writes_to_host > before.writes_to_host or not facts.is_host_deaf:
             times.written = now
-        is_lonely = _count(facts.topics) > 0 and not facts.connected
-        if not is_lonely:
-            times.lonely = None
-        elif times.lonely is None:
-            times.lonely, times.failures_before = now, before.dials_failed
+        needs_peers = _count(facts.topics) > 0 and not facts.connected
+        if not needs_peers:
+            times.no_peers_since = None
+        elif times.no_peers_since is None:
+            times.no_peers_since, times.failures_before = now, before.dials_failed
         if not facts.topics.isolated:
             times.isolated = None
         elif times.isolated is None:
@@ -297,9 +297,9 @@ def _udp(facts: Facts, times: _Times) -> HealthVerdict:
 def _peers(facts: Facts, times: _Times, now: float) -> HealthVerdict:
     if facts.connected:
         return HealthVerdict("ok", f"{facts.connected} of {facts.max_peers}")
-    if times.lonely is None:
+    if times.no_peers_since is None:
         return HealthVerdict("idle", "no topic is joined")
-    if now < times.lonely + GRACE_S:
+    if now < times.no_peers_since + GRACE_S:
         return HealthVerdict("starting", "looking for somebody")
     if facts.dials_failed > times.failures_before:
         return HealthVerdict("failed", "nobody can be reached", facts.dial_error)

@@ -119,7 +119,7 @@ class Insight(Service):
     def observe(self) -> Facts:
         """Sample the services' counters, update the node's health and emit any changes. Return the sample."""
         now, facts = anyio.current_time(), self.facts()
-        self._rates.note(now, self._flows())
+        self._rates.note(now, self._traffic_totals())
         changes = self._health.observe(facts, now)
         if not changes:
             return facts
@@ -135,7 +135,7 @@ class Insight(Service):
         """Recompute and return the node's health. Emits events if the health has changed."""
         facts, judged, now = self.observe(), self._health, anyio.current_time()
         counters = self._services.topics.counters
-        *_, received, published = self._rates.per_s(now, self._flows(), MINUTE_S)
+        *_, received, published = self._rates.per_s(now, self._traffic_totals(), MINUTE_S)
         return Health(
             overall=judged.overall,
             online=judged.online.value,
@@ -211,7 +211,7 @@ class Insight(Service):
         services, host, now = self._services, self.host(), anyio.current_time()
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
         dht, held = services.dht.figures(), services.topics.swarm.held_counters
-        up, down, *_ = self._rates.per_s(now, self._flows(), BANDWIDTH_S)
+        up, down, *_ = self._rates.per_s(now, self._traffic_totals(), BANDWIDTH_S)
         lookups = {name: self._lookups(tally, now) for name, tally in services.discovery.tallies.items()}
         return Figures(
             since_ms=self._since_ms,
@@ -253,7 +253,7 @@ class Insight(Service):
             limits=self._limits(host.fill),
         )
 
-    def _flows(self) -> tuple[int, int, int, int]:
+    def _traffic_totals(self) -> tuple[int, int, int, int]:
         """Return the totals (bytes sent, bytes received, messages received, messages published)."""
         messages = self._services.topics.swarm.totals()
         return *self._services.endpoint.carried(), messages.delivered, messages.published

@@ -32,7 +32,7 @@ class StateFiles:
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
         self._written: dict[str, bytes] = {}
-        self._strangers: dict[str, dict[str, object]] = {}
+        self._unknown_fields: dict[str, dict[str, object]] = {}
         # Names of files with invalid entries. Each is backed up before it is next overwritten.
         self._damaged: set[str] = set()
         self.warnings: list[str] = []
@@ -54,7 +54,7 @@ class StateFiles:
             return None
         self._written[name] = data
         if unknown:
-            self._strangers[name] = unknown
+            self._unknown_fields[name] = unknown
         if reasons:
             self._damaged.add(name)
             self._warn(
@@ -65,7 +65,7 @@ class StateFiles:
 
     def save(self, name: str, file: Struct) -> None:
         """Replace a file if its content has changed. Raises StorageError when the write fails."""
-        unknown = self._strangers.get(name)
+        unknown = self._unknown_fields.get(name)
         content = with_strangers(msgspec.to_builtins(file), unknown) if unknown else file
         data = msgspec.json.encode(content) + b"\n"
         if self._written.get(name) == data:

@@ -19,10 +19,10 @@ if sys.platform == "win32":
 
     def close_to_others(path: Path) -> None:
         """Restrict a file to the current user. Raises OSError if the file system does not support ACLs."""
-        _check(_advapi32.SetFileSecurityW(str(path), DACL_SECURITY_INFORMATION, _ours_alone()))
+        _check(_advapi32.SetFileSecurityW(str(path), DACL_SECURITY_INFORMATION, _user_only_descriptor()))
 
     @cache
-    def _ours_alone() -> ctypes.c_void_p:
+    def _user_only_descriptor() -> ctypes.c_void_p:
         """Return a security descriptor that grants access only to the current user. It is never freed.
 
         It names the user, not the file's owner, because an elevated process creates files that are owned by
