@@ -1,6 +1,7 @@
-"""Endpoint records on the Mainline DHT in iroh's format: pkarr packets as mutable items (BEP 44), no salt.
+"""Stores and looks up endpoint address records on the Mainline DHT, in iroh's format.
 
-Source: iroh-mainline-address-lookup 0.6.1 src/lib.rs.
+Each record is a pkarr packet, stored as a BEP 44 mutable item without a salt. Source:
+iroh-mainline-address-lookup 0.6.1 src/lib.rs.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MutableItem
 from kukuri_sidecar.wire.pkarr import SignedPacket, packet_from_item
 
-# A lookup that no node answers is retried for this long, because the routing table is still empty
-# right after start-up.
+# If no DHT node responds, we retry the lookup for this long. The routing table is still empty right after
+# start-up.
 BOOTSTRAP_PATIENCE_S = 3.0
 BOOTSTRAP_PAUSE_S = 0.25
 
 
 class DhtRecords:
-    """Resolves and publishes endpoint records on the DHT. Unchanged data is republished, not re-signed."""
+    """Looks up and publishes address records on the DHT. An unchanged record keeps its signature."""
 
     def __init__(
         self,
@@ -68,7 +69,10 @@ class DhtRecords:
         return "dht"
 
     def disclosure(self) -> Disclosure:
-        """Describe what our record reveals. The DHT service itself describes what DHT traffic reveals."""
+        """Describe who can read our DHT record, for the privacy report.
+
+        The DHT service reports separately what our DHT queries reveal.
+        """
         return Disclosure(
             observable=None,
             visible_to="anyone who knows the endpoint id, and the storing DHT nodes",
@@ -77,9 +81,10 @@ class DhtRecords:
         )
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield a record each time a newer one is found, until the closest nodes have answered.
+        """Look up the endpoint's record on the DHT, and yield each newer version as it arrives.
 
-        Raises Offline when no node answers, LimitReached when too many lookups are running.
+        The lookup ends when the closest nodes have responded. Raises Offline if no node responds, and
+        LimitReached if too many lookups are running.
         """
         patient_until = anyio.current_time() + BOOTSTRAP_PATIENCE_S
         while True:
@@ -97,11 +102,12 @@ class DhtRecords:
             return
 
     async def publish(self, data: EndpointData) -> int:
-        """Store the record at the closest nodes and return how many hold it.
+        """Store our record on the closest DHT nodes and return how many stored it.
 
-        If they hold a newer record (signed with our key on another machine, or with another clock), ours is
-        signed again with a higher sequence number and stored once more. Raises Offline, LimitReached, and
-        Refused when too few nodes stored it.
+        The nodes may hold a newer record under our key, from another machine or from before a clock change.
+        In that case we retry once with a higher sequence number.
+
+        Raises Refused if too few nodes stored the record. May also raise Offline or LimitReached.
         """
         stored, is_stored = await self._put(data)
         if not is_stored and self._record is None:
@@ -123,8 +129,8 @@ class DhtRecords:
         _check(reports)
         writes = [report.write for report in reports if report.write]
         is_stored = any(write.outcome is WriteOutcome.STORED for write in writes)
-        # A newer record under our key, even on a single DHT node, hides the record just written, because
-        # readers pick the highest sequence number.
+        # Readers pick the highest sequence number. So a newer record on even one DHT node hides the record
+        # that we just wrote.
         is_hidden = self._last_us > item.seq
         if is_hidden or (not is_stored and any(write.conflicts or write.not_most_recent for write in writes)):
             # DHT nodes hold a conflicting record. Drop our cached packet, so that the next attempt signs a

@@ -42,8 +42,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 RequestId = str | int | None
 
-# Withdrawing our record from a source that was just disabled times out after this long, because all traffic
-# to that source must stop within one second.
+# Timeout for withdrawing our record when a discovery source is disabled. All traffic to a disabled source
+# must stop within one second.
 WITHDRAW_TIMEOUT_S = 0.8
 # A failed source (network down, port in use) is restarted with a backoff between these two delays.
 RESTART_MIN_S = 1.0
@@ -86,7 +86,7 @@ class _Running:
     provider: DiscoveryProvider
     publisher: RecordPublisher | None
     unwanted: anyio.Event = field(default_factory=anyio.Event)
-    # True if a new provider of the same name replaces this one, so our record must not be withdrawn.
+    # True if a new provider with the same name replaces this one. We then leave our record published.
     has_successor: bool = False
 
 
@@ -101,7 +101,7 @@ class Resolved:
 
 
 class Discovery:
-    """The running discovery sources: ``use`` selects them, and ``run`` keeps them alive.
+    """Manages the discovery sources. ``use`` selects the sources, and ``run`` runs their tasks.
 
     The other methods may be called before ``run`` has started.
     """
@@ -115,14 +115,14 @@ class Discovery:
         self._tasks: TaskGroup | None = None
         # The query statistics are kept here, so that they survive the replacement of a provider.
         self.tallies = {source: Tally() for source in ("dns", "pkarr", "local")}
-        # For each source name, how long its lookups took to yield their first result.
+        # Key: a discovery source's name. Value: the times that its lookups took to yield a first result.
         self.latencies: dict[str, Latencies] = {}
         self.last_latency_ms: int | None = None
 
     def use(self, sources: Sequence[Source]) -> None:
-        """Replace the set of sources.
+        """Replace the set of discovery sources.
 
-        Unchanged sources keep running, removed ones withdraw our record and stop, new ones start.
+        New sources start, and unchanged sources keep running. Removed sources withdraw our record and stop.
         """
         before, self._running = self._running, []
         for source in sources:
@@ -143,7 +143,7 @@ class Discovery:
             one.unwanted.set()
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Keep the sources alive until cancelled."""
+        """Run the background tasks of all discovery sources until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             for one in self._running:
@@ -161,17 +161,20 @@ class Discovery:
         return next((one.provider for one in self._running if one.provider.name == name), None)
 
     def disclosed(self) -> tuple[list[SinkDisclosure], list[str]]:
-        """Return, for the privacy report, what we publish where, and sentences on who can see our lookups."""
+        """Return two lists for the privacy report.
+
+        The first describes what we publish to each destination. The second says who can see our lookups.
+        """
         seen = [disclosure_of(one.provider).observable for one in self._running]
         return [one.disclosed() for one in self._publishers], [text for text in seen if text]
 
     def addresses_changed(self) -> None:
-        """Schedule republishing our address record wherever the published version is now outdated."""
+        """Tell every publisher that our addresses have changed, so it can update our record."""
         for publisher in self._publishers:
             publisher.changed()
 
     def forgotten(self, sink: str) -> None:
-        """Publish to ``sink`` again soon, because it has lost our record."""
+        """Republish our address record soon, because the destination named ``sink`` has lost it."""
         for publisher in self._publishers:
             if publisher.name == sink:
                 publisher.forgotten()
@@ -179,9 +182,9 @@ class Discovery:
     async def find(
         self, endpoint_id: EndpointId, found: Callable[[Discovered], None], timeout_s: float
     ) -> dict[str, str]:
-        """Call ``found`` for each result until every source has finished; return the error kinds by source.
+        """Look up the endpoint in all sources, and call ``found`` with each result.
 
-        Cancelling stops the search.
+        Returns {source name: error kind} for the failed sources. Cancelling the call stops the lookup.
         """
         race = Race(endpoint_id, [one.provider for one in self._running], self._note_latency)
         await race.run(self._telling(found, None), timeout_s=timeout_s)

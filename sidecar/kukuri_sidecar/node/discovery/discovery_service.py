@@ -1,4 +1,4 @@
-"""Discovery as a service of the node: it runs the configured sources and the installed plugins."""
+"""The node service that runs the configured discovery sources and the installed plugins."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class DiscoveryService(Discovery, Service):
         providers.on_change.connect(self._select_sources)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Keep sources and plugins alive until cancelled."""
+        """Run the discovery sources and plugins until cancelled."""
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._run_plugins)
             await super().run(task_status=task_status)

@@ -31,7 +31,7 @@ LOOKUPS_BURST = 20.0
 
 
 class DnsRecords:
-    """Looks up an endpoint under all ``origins`` domains in parallel.
+    """Looks up an endpoint in DNS, querying every domain in ``origins`` in parallel.
 
     If ``servers`` is empty, the system's DNS servers are used.
     """
@@ -63,7 +63,7 @@ class DnsRecords:
         return "dns"
 
     def disclosure(self) -> Disclosure:
-        """Describe for the privacy report who sees our DNS queries, which contain endpoint ids."""
+        """Describe who sees the endpoint ids in our DNS queries, for the privacy report."""
         asked = ", ".join(map(str, self._servers)) or "the system's DNS servers"
         origins = ", ".join(self._origins)
         seen = f"{asked} see our IP address, and with {origins} the endpoint ids that we look up"

@@ -8,23 +8,23 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_REMEMBERED = 1_000
-# Records dated further into the future than this are used but not remembered: their timestamps would make
-# correctly dated records look stale.
+# We do not remember a timestamp that is more than this far in the future, although we accept its record. Such
+# a timestamp would make correctly dated records look stale.
 MAX_AHEAD_US = 600_000_000
-# A record may be this much older than the newest record from another source, because endpoints update pkarr
-# relays every five minutes but the DHT only hourly. Two hours is how long DHT nodes keep a record.
+# A record may lag this far behind the newest record from another source. Some lag is normal: endpoints update
+# pkarr relays every five minutes, but the DHT only hourly. DHT nodes keep a record for two hours.
 MAX_LAG_US = 7_200_000_000
 
 
 class Freshness:
-    """Remembers the newest record timestamps of up to ``MAX_REMEMBERED`` endpoints (LRU), to detect replays.
+    """Detects replayed address records by remembering each endpoint's newest timestamp.
 
-    All discovery sources share one instance.
+    The LRU cache holds up to ``MAX_REMEMBERED`` endpoints. All discovery sources share one instance.
     """
 
     def __init__(self, wall_ms: WallMs) -> None:
         self._wall_ms = wall_ms
-        # Maps endpoint id -> name of the discovery source -> newest record timestamp in Unix microseconds.
+        # ``_newest[endpoint id][source name]`` is the newest record timestamp seen, in Unix microseconds.
         self._newest: dict[EndpointId, dict[str, int]] = {}
 
     def restore(self, known: Iterable[tuple[EndpointId, int]]) -> None:
@@ -35,9 +35,11 @@ class Freshness:
     def admit(self, endpoint_id: EndpointId, timestamp_us: int, source: str) -> bool:
         """Return whether to accept a record, and remember its timestamp.
 
-        A record is rejected if it is older than an earlier one from the same source, or more than
-        ``MAX_LAG_US`` older than the newest one from any source. A record from the future is accepted as a
-        hint, because either clock may be wrong and the handshake verifies who is at an address.
+        A record is rejected if the same source has already returned a newer one. It is also rejected if it
+        lags more than ``MAX_LAG_US`` behind any other source.
+
+        A record dated in the future is accepted, because our own clock may be wrong. This is safe because the
+        handshake authenticates the peer.
         """
         if self.is_future(timestamp_us):
             return True
@@ -51,7 +53,7 @@ class Freshness:
         return timestamp_us >= least
 
     def is_future(self, timestamp_us: int) -> bool:
-        """Return whether a timestamp is too far ahead of our clock to tell which record is the newest."""
+        """Return whether the timestamp is too far in the future to be trusted."""
         return timestamp_us > self._wall_ms() * 1000 + MAX_AHEAD_US
 
     def fill(self) -> dict[str, tuple[int, int]]:

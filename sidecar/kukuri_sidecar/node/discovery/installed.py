@@ -1,4 +1,7 @@
-"""Installed Python plugins. A separate module, so that the plugin runner is loaded only if there are any."""
+"""Lists the installed Python plugins.
+
+This module is separate from the plugin runner, so a node without plugins never imports the runner.
+"""
 
 from __future__ import annotations
 

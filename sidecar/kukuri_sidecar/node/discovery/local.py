@@ -1,4 +1,4 @@
-"""Local network discovery, compatible with iroh's mDNS address lookup; announces our own record too."""
+"""Finds peers and announces our addresses on the local network. Compatible with iroh's mDNS lookup."""
 
 from __future__ import annotations
 
@@ -38,15 +38,15 @@ from kukuri_sidecar.wire.local_record import TTL_S, LocalRecord, is_question
 
 # A lookup lasts this long, enough for four mDNS queries; a live endpoint answers the first within 0.3 s.
 PATIENCE_S = 3.0
-# Announcing a topic change is delayed this long, so that one announcement covers a burst of joins.
+# After joining or leaving a topic, wait this long so that one mDNS announcement covers a burst of changes.
 SETTLE_S = 0.05
 
 
 class LocalNetwork:
     """Finds endpoints and announces our own addresses by mDNS.
 
-    Uses the network interfaces that have one of our addresses; a non-empty ``interfaces`` restricts them by
-    name.
+    It uses every network interface that has one of our addresses. If ``interfaces`` is not empty, the
+    interface's name must also be listed there.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class LocalNetwork:
                 await anyio.sleep_forever()
         finally:
             self._is_running = anyio.Event()
-            # Withdraw our record only if no newer instance has taken over announcing it.
+            # Withdraw our mDNS record, unless a newer ``LocalNetwork`` object is now announcing it.
             if self._nearby.announcer is self:
                 self._nearby.announcer = None
                 self._feed(AnnounceRecord(None))
@@ -131,9 +131,10 @@ class LocalNetwork:
                 return
 
     async def publish(self, data: EndpointData) -> int:
-        """Announce our record and use it to answer later queries; return on how many interfaces it was sent.
+        """Announce our record by mDNS and return the number of interfaces it was sent on.
 
-        Raises Offline if no interface accepts multicast, NoAddresses for a record without addresses.
+        Later queries are answered with this record. Raises Offline if no interface accepts multicast, and
+        NoAddresses if the record has no addresses.
         """
         await self._is_running.wait()
         self._multicast.follow(self._wanted_links())
@@ -186,7 +187,7 @@ class LocalNetwork:
             self._say()
         self._feed(Look())
 
-    # --- protocol core ---------------------------------------------------------------------------------
+    # --- input and output of the mDNS state machine ----------------------------------------------------
 
     def _say(self) -> None:
         record = None
@@ -234,7 +235,10 @@ class LocalNetwork:
         self._nearby.found(discovered, record.topic_tags)
 
     def _discovered(self, record: LocalRecord) -> Discovered:
-        """Convert an mDNS record, dropping off-link addresses so it cannot make us dial remote hosts."""
+        """Convert an mDNS record to a lookup result.
+
+        Off-link addresses are dropped, so a forged record cannot make us dial remote hosts.
+        """
         here = self._multicast.links
         near = [one for one in record.addresses if one.port and any(link.reaches(one.host) for link in here)]
         return Discovered(record.endpoint_id, tuple(near[:MAX_ADDRESSES]), record.relay_urls, self.name)

@@ -1,4 +1,4 @@
-"""The interfaces between mDNS discovery and the code that uses it to find members of our topics."""
+"""Interfaces for finding members of our gossip topics through mDNS."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class Announcer(Protocol):
     """Announces our record on the local network."""
 
     def topics_changed(self) -> None:
-        """Announce the record again, because ``LocalTopics.tags`` has changed."""
+        """Announce our mDNS record again, because our set of topics has changed."""
 
     def introduce(self) -> None:
         """Announce our record soon, so that an endpoint that has just appeared learns about us."""
@@ -27,12 +27,13 @@ class LocalTopics(Protocol):
     announcer: Announcer | None
 
     def tags(self) -> tuple[bytes, ...]:
-        """Return the tags that stand for our topics in our mDNS record."""
+        """Return the tags that identify our gossip topics in our mDNS record."""
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
         """Process an endpoint's new or changed mDNS record.
 
-        ``tags`` identify the endpoint's topics. It is None for a plain iroh node, which announces no topics.
+        ``tags`` identifies the endpoint's topics. Plain iroh nodes announce no topics, so their ``tags`` is
+        None.
         """
 
     def gone(self, endpoint_id: EndpointId) -> None:

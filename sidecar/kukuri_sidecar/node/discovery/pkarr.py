@@ -33,8 +33,9 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
 REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
 REQUESTS_BURST = 10.0
-KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a record after this time
-# Pause this long after a 429 without a usable Retry-After; iroh-dns-server allows another write by then.
+KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a published record after one week.
+# Pause this long after an HTTP 429 that has no usable Retry-After. iroh-dns-server accepts the next write
+# after this delay.
 PAUSE_S = 4.0
 MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
 # A PUT is normally verified with a GET. After a successful verification, the GET is skipped for this long to
@@ -95,7 +96,10 @@ class PkarrRecords:
                     await relay.close()
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the first record that a relay returns, then only newer ones. Raises when all relays fail."""
+        """Query all relays. Yield the first record received, then each newer record.
+
+        Raises an error only if every relay fails.
+        """
         questions = [partial(relay.get, endpoint_id) for relay in self._relays]
         failures: list[SidecarError] = []
         newest_us = -1
@@ -111,9 +115,10 @@ class PkarrRecords:
             raise failures[0]
 
     async def publish(self, data: EndpointData) -> int:
-        """Sign the record again and send it to every relay; return how many stored it.
+        """Sign our record and send it to every relay. Return how many relays stored it.
 
-        A new signature is needed because relays delete old packets. Raises when no relay stored it.
+        Relays delete old packets, so even unchanged data is signed with a new timestamp. Raises an error if
+        no relay stored the record.
         """
         # Changed addresses may mean a new network, in which the old HTTP connections are dead.
         if data != self._said:
@@ -129,10 +134,10 @@ class PkarrRecords:
         return len(self._relays) - len(failures)
 
     async def _store(self, relay: _Relay, data: EndpointData, now_us: int) -> None:
-        """Store our record at one relay. Raises Refused if the relay keeps serving another one.
+        """Store our record at one relay. Raises Refused if the relay keeps a different version.
 
-        If the relay holds a record with a later date (signed while our clock was ahead), ours is dated just
-        after that record and sent once more.
+        The relay may hold a record that we signed while our clock was ahead. In that case we retry once, with
+        a timestamp just after that record's.
         """
         for _ in range(2):
             relay.newest_us = min(max(now_us, relay.newest_us + 1), MAX_SEQ)
@@ -172,7 +177,8 @@ class _Relay:
         self._pace = TokenBucket(REQUESTS_PER_S, REQUESTS_BURST)
         # Retry-After is tracked per HTTP method, because iroh's public relay rate-limits only PUT.
         self._paused_until = dict.fromkeys(("GET", "PUT"), 0.0)
-        self.newest_us = 0  # The latest timestamp of our own record that we sent to this relay or saw there.
+        # Highest timestamp of our own record that we have sent to this relay or read from it.
+        self.newest_us = 0
         self._verified_until = -inf
 
     async def close(self) -> None:
@@ -191,9 +197,10 @@ class _Relay:
             raise self._unavailable(exc.reason) from None
 
     async def put(self, packet: SignedPacket) -> bool:
-        """Send ``packet``; return False if the relay keeps a newer one. Raises RelayUnavailable if rejected.
+        """Upload ``packet``. Return False if the relay already has a newer packet.
 
-        The record is read back, because some relays answer an outdated packet with success and drop it.
+        Some relays report success but drop an outdated packet, so we read the record back. Raises
+        RelayUnavailable if the relay rejects the request.
         """
         answer = await self._request("PUT", packet.public_key, packet.to_relay_payload())
         is_accepted = HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES

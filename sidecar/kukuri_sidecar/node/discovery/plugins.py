@@ -1,8 +1,10 @@
-"""Providers written in Python: packages with an entry point in the group ``kukuri_sidecar.discovery``.
+"""Runs discovery plugins: Python packages with an entry point in the group ``kukuri_sidecar.discovery``.
 
-The entry point is a factory that takes our ``EndpointId`` and returns a ``DiscoveryProvider``, which stores
-our record too if it is a ``Sink``. Each plugin has its own thread and event loop: one that blocks, hangs or
-fails delays nothing else. The frozen binary holds no plugins, unless its builder added some.
+The entry point is a factory that takes our ``EndpointId`` and returns a ``DiscoveryProvider``. If the
+provider implements ``Sink``, we also publish our address record to it.
+
+Each plugin has its own thread and event loop, so a faulty plugin cannot stall the node. The standalone
+executable contains only plugins that were added at build time.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ from kukuri_sidecar.wire.ticket import decode_ticket
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-# Plugin names get this prefix. They cannot clash with the application's provider names, which allow no colon.
+# This prefix keeps plugin names distinct from the application's provider names, which cannot contain a colon.
 PREFIX = "python:"
 # A plugin with this many requests waiting to start is considered hung, and further requests are refused.
 MAX_UNHEARD = 32
@@ -50,7 +52,7 @@ async def run_plugins(entries: Iterable[EntryPoint], registry: ProviderRegistry,
 
 
 class Plugin:
-    """Runs one plugin from its import until the node stops. The plugin's errors are logged, not raised."""
+    """Loads one plugin and runs it until the node stops. The plugin's errors are logged, not raised."""
 
     def __init__(self, entry: EntryPoint, registry: ProviderRegistry, own_id: EndpointId) -> None:
         self._entry = entry
@@ -126,12 +128,12 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        # A request has started, so the plugin is not hung. Reset the count of waiting requests instead of
-        # decrementing it, because it includes timed-out requests that will never start.
+        # A request has started, so the plugin is not hung. Reset the backlog counter to zero. Decrementing
+        # would be wrong, because the counter includes timed-out requests that will never start.
         self._unheard = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:
-        """Validate and forward a result; return False if the request is no longer pending."""
+        """Validate a plugin's result and pass it to the registry. Return False if the request has ended."""
         hosts = tuple(HostPort.parse(str(HostPort(*address))) for address in found.addresses)
         relays = tuple(url for url in found.relay_urls if is_relay_url(url))
         return self._registry.respond(
@@ -140,7 +142,7 @@ class Plugin:
 
 
 async def _own_loop(name: str) -> BlockingPortal:
-    """Start an event loop in a daemon thread, for which the process does not wait when it exits."""
+    """Start an event loop in a daemon thread, so that a hung plugin cannot block process exit."""
     is_open = anyio.Event()
     ours = current_token()
     portals: list[BlockingPortal] = []

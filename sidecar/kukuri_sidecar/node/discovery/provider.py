@@ -43,7 +43,7 @@ class Discovered:
 
 @dataclass(frozen=True, slots=True)
 class Disclosure:
-    """What a provider reveals about us and to whom; text for users, shown by ``privacy.describe``."""
+    """Describes what a provider reveals about us and to whom. ``privacy.describe`` shows it to users."""
 
     observable: str | None
     """A sentence that tells the user which third parties see our lookups, and what they learn."""
@@ -52,7 +52,7 @@ class Disclosure:
     kept_s: float | None = None
     """Seconds for which our record stays stored after we last published it, or None if unknown."""
     said: EndpointData | None = None
-    """What our signed record actually contains. If None, the data given to ``publish`` is reported."""
+    """The actual contents of our signed record. None means the same data that ``publish`` received."""
 
 
 class DiscoveryProvider(Protocol):
@@ -69,8 +69,8 @@ class DiscoveryProvider(Protocol):
     def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
         """Yield addresses as they are found; each result replaces the previous one.
 
-        Raises SidecarError when no server could be asked; ends without a result when nothing was found.
-        Closing the iterator stops the lookup.
+        Yields nothing if the endpoint is not found. Raises SidecarError if no server is reachable. Closing
+        the iterator stops the lookup.
         """
 
 
@@ -85,16 +85,16 @@ class Sink(Protocol):
     async def publish(self, data: EndpointData) -> int:
         """Publish our address record once and return the number of stored copies. Raises SidecarError.
 
-        Empty ``data`` withdraws our record, and is passed only if a record may have been stored before.
+        Empty ``data`` withdraws our record. The caller withdraws only after an earlier attempt to publish.
         ``publisher.RecordPublisher`` decides when to publish again.
         """
 
 
 @runtime_checkable
 class Disclosing(Protocol):
-    """A discovery provider that can describe, for the privacy report, what it reveals about us.
+    """A discovery provider that describes what it reveals about us, for the privacy report.
 
-    Providers without this method are assumed to reveal our IP address and our lookups.
+    We assume that all other providers reveal our IP address and our lookups.
     """
 
     def disclosure(self) -> Disclosure:
@@ -106,22 +106,25 @@ class RunnableProvider(Protocol):
     """A provider with its own sockets or tasks."""
 
     async def run(self) -> None:
-        """Run until cancelled; restarted after a pause when it fails.
+        """Run the provider's background work until cancelled. After a failure, it is restarted with backoff.
 
-        ``resolve`` and ``publish`` may be called before this starts. When settings change, the successor may
-        start before this provider has stopped.
+        ``resolve`` and ``publish`` may be called before ``run``. After a configuration change, a replacement
+        provider may start before this provider has stopped.
         """
 
 
 def disclosure_of(provider: DiscoveryProvider | Sink) -> Disclosure:
-    """Return what the provider says it reveals about us. If it does not say, assume the worst."""
+    """Return the provider's privacy disclosure, or a worst-case default if it has none."""
     if isinstance(provider, Disclosing):
         return provider.disclosure()
     return Disclosure(f"whoever answers by {provider.name} sees our IP address and whom we look for")
 
 
 def select(policy: Policy, addresses: Iterable[SocketAddr], relay_urls: Iterable[str] = ()) -> EndpointData:
-    """Return the data that ``policy`` lets us publish; ``auto`` means relays if any, otherwise addresses."""
+    """Return the addresses and relays that ``policy`` allows us to publish.
+
+    The ``auto`` policy publishes direct addresses only if we have no relay.
+    """
     relays, direct = tuple(relay_urls), tuple(addresses)
     match policy:
         case "none":
@@ -137,17 +140,18 @@ def select(policy: Policy, addresses: Iterable[SocketAddr], relay_urls: Iterable
 
 
 def policy_of(data: EndpointData) -> Policy:
-    """Return the narrowest policy that permits all of ``data``."""
+    """Return the most restrictive policy that allows publishing everything in ``data``."""
     if data.addresses:
         return "all" if data.relay_urls else "direct"
     return "relay" if data.relay_urls else "none"
 
 
 def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> tuple[SocketAddr, ...]:
-    """Return up to ``MAX_ADDRESSES`` addresses of a public record that are worth dialling.
+    """Filter a peer's published addresses, and return up to ``MAX_ADDRESSES`` that are worth dialling.
 
-    A private address would lead to an unrelated host in our own network. It is kept only if we have an
-    address in the same network: IPv4 /16 or IPv6 /64, because the real netmask is unknown here.
+    A private address from another network could lead to an unrelated local host. We therefore keep a private
+    address only if it shares a prefix with one of our ``own`` addresses. The real netmask is unknown, so we
+    assume /16 for IPv4 and /64 for IPv6.
     """
     ours = {_network(address.host) for address in own}
     kept = (

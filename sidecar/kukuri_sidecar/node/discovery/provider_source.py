@@ -1,4 +1,4 @@
-"""The discovery source ``provider``: combines all providers registered by the application or by plugins."""
+"""Combines the application's and the plugins' providers into one discovery source, named "provider"."""
 
 from __future__ import annotations
 
@@ -27,9 +27,10 @@ class ProviderSource:
     """Queries all providers in parallel. Results are trusted, so even private addresses are accepted."""
 
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
-        """``keepers`` names the providers that store our addresses.
+        """Create the source. ``keepers`` names the providers that we publish our addresses to.
 
-        It is a constructor argument so that ``Discovery`` recreates this object when the names change.
+        ``Discovery`` recreates a source when its constructor arguments change. Passing the names here makes a
+        change of providers trigger that.
         """
         self._registry = registry
         self._own_id = own_id
@@ -41,7 +42,7 @@ class ProviderSource:
         return NAME
 
     def disclosure(self) -> Disclosure:
-        """Name the providers for the privacy report; we cannot know to whom they pass our data."""
+        """List the providers for the privacy report. We cannot know who they share our data with."""
         asked = ", ".join(self._registry.names("resolve"))
         return Disclosure(
             observable=f"these providers hear whom we look for: {asked}" if asked else None,
@@ -49,11 +50,11 @@ class ProviderSource:
         )
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Yield the merged results each time a provider adds to them.
+        """Query all providers. Whenever one returns addresses, yield the merged results so far.
 
-        Raises the first failure when no provider found anything.
+        If nothing is found and a provider failed, the first error is raised.
         """
-        # Both dicts map a provider's name to its results; the inner dicts serve as ordered sets.
+        # Key: a provider's name. Value: its addresses or relay URLs, in a dict that serves as an ordered set.
         addresses: dict[str, dict[SocketAddr, None]] = {}
         relays: dict[str, dict[str, None]] = {}
         failures: list[SidecarError] = []
@@ -76,7 +77,10 @@ class ProviderSource:
             raise failures[0]
 
     async def publish(self, data: EndpointData) -> int:
-        """Send our ticket to every provider that can store it; return how many did. Raises when none did."""
+        """Publish our addresses to the providers as an iroh ticket. Return how many providers stored it.
+
+        Raises an error if no provider stored the ticket.
+        """
         stored = 0
         failures: list[SidecarError] = []
         ticket = ticket_of(self._own_id, data)

@@ -1,4 +1,7 @@
-"""Publishes our endpoint record to one sink, such as the DHT: on change, periodically and after failures."""
+"""Publishes our address record to one destination (a "sink"), such as the DHT.
+
+The record is republished periodically, after an address change and after a failure.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +22,7 @@ from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 
-# Addresses change in bursts, so publishing waits after the first change, for a random time
-# between these two bounds.
+# Addresses change in bursts, so we debounce publishing. The delay is random between these two bounds.
 DEBOUNCE_MIN_S = 0.5
 DEBOUNCE_MAX_S = 1.0
 # The republish interval varies by this fraction, so that nodes started together do not publish together.
@@ -53,7 +55,7 @@ class Publication(Struct, frozen=True):
 
 
 class Publishing(Struct, frozen=True):
-    """Which addresses to publish to one sink, and how often (seconds, ± 10 % jitter)."""
+    """Configures which addresses we publish to one destination, and how often (with ±10% jitter)."""
 
     policy: Policy
     interval_s: float
@@ -63,16 +65,16 @@ class Publishing(Struct, frozen=True):
 
 
 class SinkDisclosure(Struct, frozen=True):
-    """The privacy report's entry for one destination of our address record, such as the DHT.
+    """Describes what we publish to one destination, such as the DHT, for the privacy report.
 
-    ``policy`` is the configured choice of address types to publish. ``effective`` names the types that this
-    choice yields with our current addresses.
+    ``policy`` says which address types the configuration allows. ``effective`` says which of those types we
+    currently have.
     """
 
     sink: str
     policy: Policy
     effective: Policy
-    # The data last sent to the sink; None before the first publication.
+    # The addresses and relays that we last sent to this destination. It is None until we first publish.
     sent: EndpointData | None
     last_sent_ms: int | None
     visible_to: str
@@ -101,11 +103,11 @@ class RecordPublisher:
         self._emit = emit
         self._rng = rng
         self._instants = instants
-        # This is the data of our last attempt to publish, even if that attempt failed.
+        # The addresses and relays that we last tried to publish, whether or not we succeeded.
         self._published = EndpointData()
-        # True while the sink may hold a record of ours, which we would have to withdraw.
+        # True if the destination may still store our record. Only then is there anything to withdraw.
         self._is_there = False
-        # The last data that went out to the network, and its send time in Unix milliseconds.
+        # The last record that we actually sent, as (contents, send time in Unix ms).
         self._sent: tuple[EndpointData, int] | None = None
         self._failures = 0
         self._due = inf
@@ -119,7 +121,7 @@ class RecordPublisher:
         return self._sink.name
 
     async def run(self) -> None:
-        """Publish whenever due, until cancelled."""
+        """Publish our address record at each scheduled time, until cancelled."""
         while True:
             while anyio.current_time() < self._due:
                 self._earlier = anyio.Event()
@@ -132,7 +134,7 @@ class RecordPublisher:
                 event.set()
 
     def disclosed(self) -> SinkDisclosure:
-        """Return, for the privacy report, what we last published to this destination and who can read it."""
+        """Describe our last published record and who can read it, for the privacy report."""
         disclosure = disclosure_of(self._sink)
         policy = self._publishing.policy
         data, sent_ms = self._sent or (None, None)
@@ -153,7 +155,7 @@ class RecordPublisher:
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))
 
     def change(self, publishing: Publishing) -> None:
-        """Apply another policy and interval; data that is no longer permitted is withdrawn soon."""
+        """Apply a new policy and interval. Addresses that the new policy forbids are withdrawn soon."""
         sooner = publishing.interval_s < self._publishing.interval_s and self._due < inf
         self._publishing = publishing
         if sooner:
@@ -161,7 +163,7 @@ class RecordPublisher:
         self.changed()
 
     def forgotten(self) -> None:
-        """Publish again, because the sink was replaced or has lost our record."""
+        """Republish our record, because the destination was replaced or has lost the record."""
         self._published, self._is_there = EndpointData(), False
         self.changed()
 
@@ -228,6 +230,6 @@ class RecordPublisher:
             return 0, exc.kind
         except TimeoutError:
             return 0, DialTimeout.kind
-        except Exception:  # one sink's bug must not stop the node
+        except Exception:  # A bug in one publishing destination must not stop the node.
             _log.exception("publishing by %s failed", self.name)
             return 0, InternalError.kind

@@ -1,4 +1,4 @@
-"""One lookup by all providers: they start at the same time, and results are merged as they arrive."""
+"""Runs one address lookup on all discovery providers in parallel, and reports results as they arrive."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Race:
         providers: Sequence[DiscoveryProvider],
         on_latency: Callable[[str, float], None] = lambda *_: None,
     ) -> None:
-        """``on_latency`` is called with a provider's name and the elapsed seconds at its first result."""
+        """Prepare the lookup. Each provider's first result triggers ``on_latency(name, elapsed seconds)``."""
         self._endpoint_id = endpoint_id
         self._providers = providers
         self._on_latency = on_latency
@@ -43,10 +43,10 @@ class Race:
     async def run(
         self, found: Callable[[Discovered], None], *, timeout_s: float, until_first: bool = False
     ) -> None:
-        """Call ``found`` for each result until all providers finish; ``until_first`` stops after one result.
+        """Query all providers and call ``found`` with each result.
 
-        A provider without a result at the timeout gets the error ``dial_timeout``. No error is recorded for a
-        provider that is cancelled because another was faster.
+        On timeout, each unfinished provider that has no result gets the error ``dial_timeout``. With
+        ``until_first``, the first result cancels the other providers, and they get no error.
         """
         self._started_at = anyio.current_time()
         with anyio.move_on_after(timeout_s) as limit:

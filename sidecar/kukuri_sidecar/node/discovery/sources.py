@@ -1,4 +1,4 @@
-"""Discovery sources that a configuration enables. To add one, write a function and list it in ``_ROWS``."""
+"""Builds the discovery sources from the configuration. To add a source, list its factory in ``_ROWS``."""
 
 from __future__ import annotations
 
@@ -28,16 +28,15 @@ from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
-# Our mDNS record is republished only hourly, because peers can query for it at any time. Republishing only
-# serves to send the application a status event.
+# We republish our mDNS record hourly, just to send the application a status event. Peers do not depend on
+# this, because they can query for the record at any time.
 LOCAL_INTERVAL_S = 3600.0
-# Our addresses are republished to custom providers at this interval, as they may expire entries like DHT
-# nodes do.
+# We republish our addresses to custom providers at this interval, in case they expire old records.
 PROVIDER_INTERVAL_S = 3600.0
 
 
 class SourceContext(Struct, frozen=True):
-    """The parts of the node that discovery sources use; none is replaced while the node runs."""
+    """The dependencies of the discovery sources. These objects live as long as the node."""
 
     identity: SecretKey
     dht: Dht
@@ -54,7 +53,7 @@ class SourceContext(Struct, frozen=True):
 
 
 def wanted_sources(config: Config, node: SourceContext) -> list[Source]:
-    """Return the enabled sources. Equal configurations give equal sources."""
+    """Return the enabled sources. The same configuration always gives the same factories and arguments."""
     return [source for row in _ROWS for source in row(config, node)]
 
 

@@ -1,14 +1,13 @@
 """Connections to peers, shared by all topics: dialling, admission, reputation and eviction.
 
-``pool`` keeps one connection per peer. ``dial_scheduler`` decides when to dial, ``dial`` tries all addresses
-of a peer at once, ``searches`` looks up missing addresses, ``eviction`` keeps the pool within its size.
+``pool`` keeps one connection per peer. ``dial_scheduler`` decides when to dial, and ``dial`` tries a peer's
+addresses in parallel. ``searches`` looks up missing addresses. ``eviction`` enforces the pool's size limit.
 
-``path_upgrades`` looks for a better path while a connection lives, for instance a direct one instead of a
-relay: the side that dialled pings the peer at other addresses and migrates to the first that answers.
-``hole_puncher`` lets two peers behind NATs, connected by a relay, tell each other their addresses and ping
-them at the same moment, so that both NATs let the other side in. A connection that a Rust node dialled cannot
-be moved, so ``dial_back`` replaces it by one that we dial.
+``path_upgrades`` migrates outbound connections to a better path, for example from a relay to a direct path.
+``hole_puncher`` opens a direct path between two peers behind NATs. We cannot migrate an inbound connection
+from a Rust iroh node, so ``dial_back`` replaces it with an outbound connection.
 
-``reputation`` combines bans, earned by floods, malformed frames and announcements without a payload, with the
-application's opinion (``opinions``). Loss and silence are never held against a peer.
+``reputation`` bans peers that flood us, send malformed frames or fail to deliver announced messages. Packet
+loss and silence never count against a peer. ``opinions`` stores the application's block, pin and weight
+settings.
 """

@@ -1,6 +1,6 @@
-"""Known addresses and relays of peers, by the source that named them.
+"""Stores the addresses and relays of peers, grouped by source (DHT, gossip, ticket, ...).
 
-Addresses are only hints: the handshake authenticates the peer, so a wrong one can only waste a dial.
+Addresses are only hints. The handshake authenticates the peer, so a wrong address only wastes a dial.
 """
 
 from __future__ import annotations
@@ -14,22 +14,23 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
 MAX_PEERS = 1024  # The address book holds this many peers, which is also how many are saved to disk.
-# Keeps a source of false addresses from crowding the other sources out of a dial.
+# One source may supply at most this many addresses per peer, so a lying source cannot crowd out the others.
 MAX_ADDRESSES_PER_ORIGIN = 8
-MAX_ORIGINS = 10  # Sources stored per peer; ``peer.list`` cannot report more.
-MAX_RELAYS_PER_ORIGIN = 2  # Keeps a source of false relays from crowding the other sources out of a dial.
-# These address sources come from the host application, so their peers are evicted last.
+MAX_ORIGINS = 10  # We store at most this many address sources per peer. ``peer.list`` cannot report more.
+# One source may supply at most this many relays per peer, so a lying source cannot crowd out the others.
+MAX_RELAYS_PER_ORIGIN = 2
+# These sources mean that the application supplied the address. Such peers are evicted last.
 HOST_ORIGINS = ("bootstrap", "ticket")
-# Peers known only from third parties or inbound connections are evicted first while there are more than this
-# many of them.
+# Soft limit on untrusted peers, which we know only from third parties or inbound connections. Above this
+# limit, a full address book evicts untrusted peers first.
 MAX_STRANGERS = 256
-UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # Peers from these sources do not count as discovered.
+UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # The statistic of discovered peers ignores these address sources.
 
 
 @dataclass
 class _Entry:
     by_origin: dict[str, tuple[HostPort, ...]] = field(default_factory=dict)
-    # Maps each source to the relay URLs that it reported.
+    # Key: an address source, such as "dht". Value: the relay URLs from that source.
     relays: dict[str, tuple[str, ...]] = field(default_factory=dict)
     proven: HostPort | None = None  # The peer's last authenticated connection used this address.
     proven_ms: int = 0  # Unix time at which the ``proven`` address was last confirmed.
@@ -40,22 +41,24 @@ class _Entry:
 
     @property
     def is_stranger(self) -> bool:
-        """Return whether the peer is known only from third parties or because it dialled us."""
+        """Return whether we know the peer only from third parties or from an inbound connection."""
         return not self.is_from_host and (self.proven is None or tuple(self.by_origin) == ("inbound",))
 
 
 class AddressBook:
-    """Addresses of at most ``MAX_PEERS`` peers; the least recently mentioned one is forgotten first.
+    """An LRU cache of the addresses of up to ``MAX_PEERS`` peers.
 
-    Peers that the host application supplied are evicted last, because we need them to rejoin a swarm and may
-    never learn them again. Peers known only from third parties or inbound connections are cheap to fake, so
-    they are evicted first when there are many.
+    Peers supplied by the application are evicted last. We need them to rejoin a swarm and may never learn
+    them again.
+
+    Peers known only from third parties or inbound connections are cheap to fake. They are evicted first when
+    there are many of them.
     """
 
     def __init__(self) -> None:
         self._entries: dict[EndpointId, _Entry] = {}
-        # Ordered set of the peers known only from third parties or inbound connections, least recently
-        # updated first.
+        # We know these peers only from third parties or inbound connections. The dict serves as a set in LRU
+        # order.
         self._strangers: dict[EndpointId, None] = {}
         # Counts the peers that discovery found; a peer that is evicted and found again counts twice.
         self.discovered = 0
@@ -67,9 +70,10 @@ class AddressBook:
         origin: str,
         relay_urls: Iterable[str] = (),
     ) -> None:
-        """Replace the peer's addresses and relays from the source ``origin``; an empty list replaces nothing.
+        """Store the addresses and relays that the source ``origin`` reports for the peer.
 
-        Addresses that cannot be dialled, such as multicast ones, are left out.
+        A non-empty list replaces the previous list from that source. Undialable addresses, such as multicast
+        addresses, are dropped.
         """
         entry = self._touch(endpoint_id)
         if origin not in UNDISCOVERED and all(one in UNDISCOVERED for one in entry.by_origin):
@@ -85,14 +89,17 @@ class AddressBook:
         self._sort(endpoint_id, entry)
 
     def prove(self, endpoint_id: EndpointId, address: SocketAddr | HostPort, at_ms: int) -> None:
-        """Store the address of an authenticated connection and its Unix time in ms; it is dialled first."""
+        """Record that we authenticated the peer at ``address``. Later dials try this address first.
+
+        ``at_ms`` is the time of that authentication in Unix milliseconds.
+        """
         entry = self._touch(endpoint_id)
         entry.proven = HostPort(*address)
         entry.proven_ms = at_ms
         self._sort(endpoint_id, entry)
 
     def proven(self) -> list[tuple[EndpointId, HostPort, int]]:
-        """Return peer, address and time (Unix ms) of the last authenticated connection with each peer."""
+        """Return each peer's last working address as (peer, address, Unix ms when it last worked)."""
         return [
             (endpoint_id, entry.proven, entry.proven_ms)
             for endpoint_id, entry in self._entries.items()
@@ -100,7 +107,7 @@ class AddressBook:
         ]
 
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
-        """Return the peer's distinct addresses, starting with that of its last authenticated connection."""
+        """Return the peer's addresses without duplicates. The last working address comes first."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return ()
@@ -115,23 +122,23 @@ class AddressBook:
         return distinct_relays(url for urls in entry.relays.values() for url in urls) if entry else ()
 
     def is_vouched_for(self, endpoint_id: EndpointId, host: HostPort) -> bool:
-        """Return whether the address is trusted: it last worked for the peer, or the application gave it."""
+        """Return whether ``host`` is the peer's last working address or came from the application."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return False
         return host == entry.proven or any(host in entry.by_origin.get(origin, ()) for origin in HOST_ORIGINS)
 
     def origins(self, endpoint_id: EndpointId) -> tuple[str, ...]:
-        """Return the sources that named the peer, in the order of their first report."""
+        """Return the names of the sources that reported the peer (such as "dht"), earliest first."""
         entry = self._entries.get(endpoint_id)
         return tuple(entry.by_origin) if entry else ()
 
     def known(self) -> tuple[EndpointId, ...]:
-        """Return every peer, the least recently mentioned first."""
+        """Return the ids of all stored peers, least recently updated first."""
         return tuple(self._entries)
 
     def adopt(self, other: AddressBook) -> None:
-        """Take over the entries of ``other``."""
+        """Replace the contents of this address book with those of ``other``."""
         self._entries = dict(other._entries)
         self._strangers = dict(other._strangers)
 
@@ -156,7 +163,8 @@ class AddressBook:
             entry = _Entry()
             if len(self._entries) >= MAX_PEERS:
                 self._forget_one()
-        self._entries[endpoint_id] = entry  # dicts keep insertion order: the last is the most recent
+        # Reinserting moves the peer to the end of the dict, which marks it as most recently used.
+        self._entries[endpoint_id] = entry
         return entry
 
     def _forget_one(self) -> None:
@@ -174,9 +182,9 @@ class AddressBook:
 
 
 def _is_dialable(host: HostPort) -> bool:
-    """Return whether the address is a usable unicast address; host names always pass.
+    """Return whether ``host`` is a host name or a usable unicast address.
 
-    Private addresses pass too: whether they are in one of our networks is checked elsewhere.
+    Private addresses are accepted here. Other code checks that they belong to one of our networks.
     """
     if not host.port:
         return False
@@ -189,5 +197,5 @@ def _is_dialable(host: HostPort) -> bool:
             # A link-local address cannot be dialled without a scope id.
             return not (ip.is_multicast or ip.is_unspecified or ip.is_link_local)
         ip = ip.ipv4_mapped
-    # The reserved range, 240.0.0.0/4, includes the broadcast address.
+    # ``is_reserved`` covers 240.0.0.0/4, so it also rejects the broadcast address.
     return not (ip.is_multicast or ip.is_unspecified or ip.is_reserved)

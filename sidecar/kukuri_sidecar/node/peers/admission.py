@@ -1,6 +1,7 @@
-"""Admission of unknown inbound peers: a proof of work while the pool is nearly full, and a veto of the host.
+"""Admission control for inbound connections from unknown peers.
 
-Both checks are off by default, because plain iroh nodes have no such proof of work.
+A nearly full pool can require a proof of work, and the application can veto a peer. Both checks are off by
+default, because plain iroh nodes provide no proof of work.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 
 ANSWER_S = 1.0  # The peer is admitted if the host application has not decided within this time.
 CROWDED = 0.75  # Inbound peers need a proof of work once this fraction of ``max_peers`` is connected.
-# A connection that awaits admission may buffer this many events; flow control bounds their bytes.
+# We buffer at most this many events while a connection awaits admission. QUIC flow control limits their total
+# size.
 MAX_KEPT = 256
 
 Enter = Callable[[Connection], ConnectionUser]
@@ -30,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerAdmission:
-    """Decides on inbound connections of unknown peers. Call ``open`` before the first connection."""
+    """Admits or refuses inbound connections from unknown peers. Call ``open`` before use."""
 
     def __init__(self, config: Config, taken: Callable[[], int]) -> None:
         self.registry: ProviderRegistry | None = None
@@ -44,7 +46,7 @@ class PeerAdmission:
         self._crowded = CROWDED * config.max_peers
 
     def open(self, tasks: TaskGroup) -> None:
-        """Use this task group for admission requests to the host application."""
+        """Set the task group in which we ask the application whether to admit a peer."""
         self._tasks = tasks
 
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:
@@ -84,7 +86,7 @@ class Visitor:
         self._is_gone = False
 
     def come_in(self, enter: Enter) -> None:
-        """Hand the connection to its actual user and replay the buffered events."""
+        """Admit the peer: get an event handler from ``enter`` and replay the buffered events to it."""
         if self._is_gone:
             return
         user = self.connection.user = enter(self.connection)
@@ -98,7 +100,7 @@ class Visitor:
             self._kept.append(event)
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Buffer the data; its flow control credit is not returned, which bounds the amount."""
+        """Buffer the data. We grant no new flow control credit meanwhile, so the buffer stays bounded."""
         self._keep(lambda user: user.stream_data(connection, stream_id, data, end))
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
@@ -106,10 +108,10 @@ class Visitor:
         self._keep(lambda user: user.stream_reset(connection, stream_id, code))
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Ignore the event: nothing was sent on this connection."""
+        """Ignore STOP_SENDING, because we send no stream data before the peer is admitted."""
 
     def progressed(self, connection: Connection) -> None:
-        """Ignore the event: nothing was sent on this connection."""
+        """Ignore send progress, because we send no stream data before the peer is admitted."""
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
         """Drop the buffered events, because the peer has left."""

@@ -1,4 +1,4 @@
-"""Bootstrap peers from the configuration: the first contacts in a swarm."""
+"""Dials the configured bootstrap peers, which are our first contacts in a swarm."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def bootstrap_peers(config: Config) -> tuple[PeerHint, ...]:
 
 
 class BootstrapDialer(Service):
-    """Dials the bootstrap peers and keeps them connected, as if the host had asked for each."""
+    """Dials the bootstrap peers. The pool treats them like peers that the application requested."""
 
     def __init__(self, context: NodeContext, peers: PeerPool) -> None:
         self._context = context

@@ -1,7 +1,6 @@
-"""One attempt to reach a peer: dials all known addresses at once, and adds those that are found meanwhile.
+"""Makes one attempt to connect to a peer by dialling all its addresses in parallel.
 
-No source delays another: host names are resolved while addresses are dialled, and every address that a search
-finds is dialled at once.
+DNS resolution and address lookups run alongside the dial. Each new address is dialled as soon as it is found.
 """
 
 from __future__ import annotations
@@ -21,21 +20,25 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 HEAD_START_S = 0.25  # Known addresses get this long to answer before we search for more.
-HANDSHAKE_S = 1.0  # The address search is delayed by this much more if a known address has answered.
+# If a known address responds, its handshake gets this long to finish before we look up more addresses.
+HANDSHAKE_S = 1.0
 # A dial tries at most this many addresses. Each source supplies up to 8, so three lying sources cannot crowd
 # out an honest fourth.
 MAX_PLACES = 32
 # The preferred kind of path (direct or relay) gets this head start over the other kind.
 RELAY_PATIENCE_S = 0.25
-# If a dial times out less than this long after an address was added, that address is retried.
+# An address can join a running dial late. If it had less than this long before the timeout, we retry it.
 FAIR_CHANCE_S = 2.0
 
 Search = Callable[[], Awaitable[dict[str, str]]]
-"""Searches all sources for the peer; returns the error kind of each source that failed."""
+"""Looks up the peer in all discovery sources. Returns {source name: error kind} for the failed sources."""
 
 
 class Dial:
-    """One attempt to reach a peer. ``done`` is set when it ended or the peer has dialled us meanwhile."""
+    """One attempt to connect to a peer.
+
+    The ``done`` event is set when the attempt ends or when the peer connects to us first.
+    """
 
     def __init__(
         self,
@@ -58,11 +61,11 @@ class Dial:
         self._prefers_relays = prefers_relays
         self._tasks: TaskGroup | None = None
         self._sources = 0  # Counts the running tasks that may still add an address to this dial.
-        self._errors: dict[str, str] = {}  # Maps each address source that failed to its error kind.
+        self._errors: dict[str, str] = {}  # Key: the name of a failed address source. Value: its error kind.
         self._has_refused = False  # True once the dial rate limit has rejected an address.
         self._known: dict[SocketAddr, None] = {}
         self._waiting: list[SocketAddr] = []  # These addresses are queued for the next QUIC dial.
-        # Maps each address of the current QUIC dial to the time it was added.
+        # Key: an address that we are dialling now. Value: the monotonic time when we started dialling it.
         self._joined: dict[SocketAddr, float] = {}
         self._idle = anyio.Event()  # This event is set once every address known so far has been tried.
         self._news = anyio.Event()
@@ -78,10 +81,12 @@ class Dial:
         timeout_s: float,
         is_here: Callable[[], bool],
     ) -> Connection | None:
-        """Dial all ``places``, given as (address, whether it is exempt from the rate limit).
+        """Dial the peer and return the connection. Return None if the peer connects to us first.
 
-        Returns None if the peer has dialled us meanwhile. ``search`` starts when no address answers soon.
-        ``timeout_s`` applies to each address. Raises NoAddresses and every error of ``QuicEndpoint.dial``.
+        ``places`` holds (address, is_trusted) pairs. Trusted addresses bypass the dial rate limit. If no
+        address responds quickly, ``search`` is called to find more. ``timeout_s`` applies to each address.
+
+        Raises NoAddresses or any error of ``QuicEndpoint.dial``.
         """
         connection, failure = None, None
         async with anyio.create_task_group() as self._tasks:
@@ -105,7 +110,7 @@ class Dial:
         return connection
 
     def add(self, host: HostPort, *, is_trusted: bool) -> None:
-        """Add an address to the running dial; does nothing before ``run`` or after its end."""
+        """Add an address to this dial. Does nothing unless the dial is running."""
         if self._tasks is None or self.only_relay:
             return
         with suppress(ValueError):
@@ -121,13 +126,16 @@ class Dial:
         self._tasks.start_soon(self._resolve, host)
 
     def add_relays(self, urls: Iterable[str]) -> None:
-        """Add relays to the running dial; does nothing before ``run`` or after its end."""
+        """Add relays to this dial. Does nothing unless the dial is running."""
         for url in urls if self._tasks and self.by_relay else ():
             if address := self._endpoint.relay_address(self._endpoint_id, url):
                 self._offer_in_turn(address, is_wanted=self._prefers_relays)
 
     def _offer_in_turn(self, address: SocketAddr, *, is_wanted: bool) -> None:
-        """Dial the address, after a short delay if a preferred kind of path (direct or relay) goes first."""
+        """Dial the address, giving the preferred path type (direct or relay) a head start.
+
+        ``is_wanted`` is True if the address is of the preferred type.
+        """
         if is_wanted or not self._known or self._tasks is None:
             self._offer([address])
         elif address not in self._known:

@@ -1,8 +1,8 @@
 """Dials back a plain iroh node that reached us through a relay.
 
-An iroh node needs QUIC multipath to leave a relay, which we do not offer. So we open a second connection: the
-node always sends on its newest connection, and as the client we can migrate that connection to a direct path
-(see ``hole_puncher``).
+An iroh node needs QUIC multipath to move from a relay to a direct path. We do not support multipath, so we
+open a second connection to the node. As the QUIC client, we can migrate this connection to a direct path (see
+``hole_puncher``). The node switches over because it always sends on its newest connection.
 """
 
 from __future__ import annotations
@@ -15,13 +15,14 @@ from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
-# The delay lets the peer's gossip layer register the connection it dialled before ours arrives.
+# Wait this long before dialling back, so that the peer's gossip layer registers the original connection
+# first.
 FIRST_PAUSE_S = 0.25
 LONGEST_PAUSE_S = 300.0  # The delay between dial-back attempts doubles up to this limit.
 
 
 class DialBack:
-    """Schedules dials to each iroh node that reached us by relay, until its connection is replaced."""
+    """Replaces inbound relayed connections from iroh nodes with outbound ones, retrying as needed."""
 
     def __init__(
         self, records: PeerRecords, dials: DialScheduler, punches: HolePuncher, timer_queue: TimerQueue

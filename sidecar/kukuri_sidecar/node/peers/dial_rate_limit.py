@@ -1,4 +1,4 @@
-"""Rate limit of handshakes with IP addresses that only third parties named.
+"""Rate-limits our handshakes to IP addresses that we learned only from third parties.
 
 Without it, false address records could make this node flood an uninvolved host.
 """
@@ -10,7 +10,7 @@ from collections import OrderedDict
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-HANDSHAKES_PER_MINUTE = 10  # This limit applies to each IP address that only third parties reported.
+HANDSHAKES_PER_MINUTE = 10  # We start at most this many handshakes per minute with each untrusted IP address.
 MAX_KNOCKED = 512  # At most this many IP addresses have a token bucket; the least recently used is evicted.
 
 
@@ -25,7 +25,7 @@ class DialRateLimit:
         return {"knocked_addresses": (len(self._buckets), MAX_KNOCKED)}
 
     def may(self, ip: str, now: float) -> bool:
-        """Return whether another handshake with ``ip`` is allowed now, and take its token."""
+        """Take a token for one handshake with ``ip``. Return False if the rate limit is exceeded."""
         if ipaddress.ip_address(ip).is_loopback:
             return True
         bucket = self._buckets.get(ip)

@@ -1,4 +1,4 @@
-"""Scheduling of all dials: one per peer, few in parallel, with a growing backoff after failures.
+"""Schedules dials. It runs one dial per peer, limits concurrency and backs off after failures.
 
 A single dial is implemented in ``node.peers.dial``.
 """
@@ -29,16 +29,22 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
-# ``reach`` waits this long, three round trips on a bad link, for a dial that is already running.
+# Wait this long for a running dial before starting a second one. It covers three round trips on a bad link.
 HEALTHY_DIAL_S = 1.0
-# Timeout for dialling an address without a peer id; short, as most public DHT entries are stale.
+# Timeout for dialling an address whose peer id is unknown. It is short because such addresses come from the
+# public DHT, where most are stale.
 MEET_TIMEOUT_S = 3.0
-# Extra delay before redialling a peer, because the two sides finish a handshake one or two round trips apart.
+# Safety margin added to the delay before we redial a connected peer. The peer may have finished the previous
+# handshake one or two round trips later than we did.
 REPLACE_MARGIN_S = 0.5
 
 
 class DialScheduler:
-    """Runs all dials. It calls ``established`` with each connection and, for a new address, its source."""
+    """Runs all outbound dials.
+
+    It calls ``established(connection, source)`` for each new connection. ``source`` says where we learned the
+    address, or is None if the address book already has it.
+    """
 
     def __init__(
         self,
@@ -57,7 +63,7 @@ class DialScheduler:
     ) -> None:
         self.endpoint: QuicEndpoint | None = None
         self.unreachable: Callable[[EndpointId, SidecarError], None] = lambda *_: None
-        # Replaces the error of a failed dial by its underlying cause, if that is known.
+        # This hook turns a dial error into a more specific one, for example a timeout into UdpBlocked.
         self.explain: Callable[[SidecarError], SidecarError] = lambda error: error
         self._own_id = own_id
         self._alpn = alpn
@@ -74,11 +80,11 @@ class DialScheduler:
         self._slots: anyio.CapacityLimiter | None = None
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration from the next dial on."""
+        """Store the new configuration for future dials."""
         self._config = config
 
     def open(self, tasks: TaskGroup) -> None:
-        """Start to accept dials; they run in this task group."""
+        """Enable dialling. Dials will run in the task group ``tasks``."""
         self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
         self._tasks = tasks
 
@@ -88,7 +94,7 @@ class DialScheduler:
 
     @property
     def is_open(self) -> bool:
-        """Return whether ``start`` may be called."""
+        """Return whether the scheduler accepts new dials."""
         return self._tasks is not None
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -103,12 +109,13 @@ class DialScheduler:
         by_relay: bool = True,
         only_relay: str | None = None,
     ) -> Dial:
-        """Dial a peer that is not being dialled yet; ``unreachable`` is called if that fails.
+        """Start dialling the peer in the background. The peer must have no dial in progress.
 
-        ``by_relay=False`` tries only known direct addresses, for a peer that is already connected through a
-        relay. ``only_relay`` is the URL of the relay to use instead of everything known.
+        On failure, the ``unreachable`` callback is called. With ``by_relay=False``, only known direct
+        addresses are tried; this serves to replace a relayed connection. If ``only_relay`` is set, only that
+        relay URL is tried.
         """
-        assert self._tasks is not None  # noqa: S101 - open() comes first
+        assert self._tasks is not None  # noqa: S101 - callers must call open() first
         assert self.endpoint is not None  # noqa: S101
         prefers_relays = self._config.relay.mode == "prefer"
         peer.dial = dial = Dial(
@@ -126,11 +133,11 @@ class DialScheduler:
         return dial
 
     def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-        """Handle an inbound connection of a peer that we may be dialling.
+        """Handle an inbound connection: wake the tasks that wait for our own dial to the same peer.
 
-        Callers that wait for our dial are woken. Our dial is cancelled if it would lose the simultaneous-dial
-        tie-break (``topics.links``), unless the peer has already responded to it. A Rust node may then be
-        sending on our connection, and would drop us as a gossip neighbour if we closed it.
+        If both sides dial at once, the dial from the lower endpoint id wins (see ``topics.links``). We cancel
+        our losing dial only if the peer has not responded to it yet. After responding, a Rust iroh node may
+        already be using that connection. Closing it would make the node drop us as a gossip neighbour.
         """
         if peer.dial is None:
             return
@@ -141,10 +148,10 @@ class DialScheduler:
             peer.dial.scope.cancel()
 
     def network_changed(self, *, lost_address: bool) -> None:
-        """Reset every backoff, because it was measured on another network, and ping all peers.
+        """Reset all dial backoffs and ping all peers. Failures on the old network no longer matter.
 
-        A connection can migrate only at the side that dialled it (RFC 9000 section 9). Peers that dialled us
-        may still send to an address that we have lost, so we dial them.
+        If we lost an address, we also redial inbound peers. They may still be sending to that address, and
+        only the QUIC client can migrate a connection (RFC 9000 section 9).
         """
         for peer in self._records.values():
             peer.failures = 0
@@ -155,11 +162,11 @@ class DialScheduler:
             self.endpoint.ping_all()
 
     async def meet(self, address: SocketAddr) -> EndpointId:
-        """Dial an address of an unknown peer and return its authenticated id.
+        """Dial ``address`` without knowing who is there, and return the peer's authenticated id.
 
         Raises the same errors as ``QuicEndpoint.dial``.
         """
-        assert self.endpoint is not None  # noqa: S101 - open() comes first
+        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         assert self._slots is not None  # noqa: S101
         async with self._slots:
             connection = await self.endpoint.dial(
@@ -172,9 +179,10 @@ class DialScheduler:
         return connection.peer
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
-        """Dial a peer at its known addresses, unless it is connected or its running dial succeeds within 1 s.
+        """Connect to the peer at its known addresses. Does nothing if the peer is already connected.
 
-        Raises the errors of ``QuicEndpoint.dial``, and DnsFailure; NoAddresses when no address is known.
+        A dial that is already running gets 1 s to succeed first. Raises NoAddresses if no address is known,
+        DnsFailure if no host name resolves, or any error of ``QuicEndpoint.dial``.
         """
         peer = self._records.get(endpoint_id)
         if peer and peer.dial:  # Wait briefly for the running dial, which may make a second dial unnecessary.
@@ -182,7 +190,7 @@ class DialScheduler:
                 await peer.dial.done.wait()
         if self._is_connected(endpoint_id):
             return
-        assert self.endpoint is not None  # noqa: S101 - open() comes first
+        assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
         hosts, addresses = self._book.hosts(endpoint_id), dict[SocketAddr, None]()
         for host in hosts:
             addresses |= dict.fromkeys(await resolve_host(host))
@@ -203,7 +211,10 @@ class DialScheduler:
         return peer is not None and bool(peer.connections)
 
     async def _replace(self, connection: Connection) -> None:
-        """Dial back an inbound peer, after a delay that keeps this from counting as a simultaneous dial."""
+        """Replace an inbound connection by dialling the peer.
+
+        We wait first, so that neither side mistakes the two connections for simultaneous dials.
+        """
         due = connection.established_at + SIMULTANEOUS_S + REPLACE_MARGIN_S
         await anyio.sleep(max(0.0, due - anyio.current_time()))
         peer = self._records.get(connection.peer)
@@ -213,7 +224,7 @@ class DialScheduler:
     async def _dial(
         self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
     ) -> None:
-        """Dial until the peer is connected, no matter which side dialled."""
+        """Run one dial and record its outcome. An inbound connection from the peer counts as success."""
         failure: SidecarError | None = None
         try:
             with dial.scope:
@@ -226,7 +237,7 @@ class DialScheduler:
         finally:
             peer.dial = None
             dial.done.set()
-        if peer.connections:  # the peer may have dialled us meanwhile
+        if peer.connections:  # The peer is connected, either by our dial or by its own.
             peer.failures = 0
             return
         # Either the dial was cancelled, or it succeeded and the connection has already closed.
@@ -251,8 +262,8 @@ class DialScheduler:
     async def _try_to_dial(
         self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
     ) -> Connection | None:
-        """Return the connection, or None if the peer has dialled us meanwhile."""
-        assert self._slots is not None  # noqa: S101 - open() comes first
+        """Dial the peer and return the connection. Return None if the peer connects to us first."""
+        assert self._slots is not None  # noqa: S101 - open() sets it before any dial
         async with self._slots:
             if is_here():
                 return None
@@ -263,7 +274,7 @@ class DialScheduler:
                 relays = (dial.only_relay,)
             if not (hosts or relays or can_search):
                 raise NoAddresses("nothing dialable is known for this peer", source_errors={})
-            # Redialling a connected peer needs neither a free pool slot nor a state event.
+            # A peer that is already connected has a pool slot and must not be reported as "connecting".
             if not peer.connections:
                 self._eviction.make()
                 self._announce(endpoint_id, PeerState.CONNECTING, None)

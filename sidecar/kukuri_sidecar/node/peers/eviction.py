@@ -1,4 +1,4 @@
-"""Chooses which peer a full pool evicts, sparing peers that we dialled or the application chose."""
+"""Chooses which peer to evict from a full pool. Outbound, requested and pinned peers are spared."""
 
 from __future__ import annotations
 
@@ -13,17 +13,21 @@ from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# This many pool slots are reserved for peers that we dialled or the application chose. To fill them, we may
-# evict even inbound peers that are gossip neighbours.
+# This many pool slots are reserved for outbound, requested and pinned peers. To free a reserved slot, we may
+# evict an inbound peer even if it is a gossip neighbour.
 RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # At most a fifth of the pool's slots are reserved, which matters in small pools.
 GRACE_S = 30.0  # A new peer is safe from eviction for this long, unless we need a reserved slot.
-CROWDED_S = 10.0  # how often a full pool evicts a peer that no topic uses
+CROWDED_S = 10.0  # While the pool is full, we evict one unused peer at this interval.
 
 
 @dataclass(frozen=True, slots=True)
 class EvictionCandidate:
-    """A connected peer. ``is_chosen`` is True if we dialled it or the application requested or pinned it."""
+    """A connected peer that is considered for eviction.
+
+    ``is_chosen`` protects the peer. It is True if we dialled the peer, or if the application requested or
+    pinned the peer.
+    """
 
     endpoint_id: EndpointId
     is_chosen: bool
@@ -38,9 +42,9 @@ def choose_eviction(
 ) -> EndpointId | None:
     """Return the peer to evict, or None if all are protected. Peers with ``is_chosen`` are never evicted.
 
-    Normally only a peer that no topic uses may be evicted, and only after ``GRACE_S``. Both conditions are
-    waived if we need room for our own dial (``for_us``) and the reserved slots are not yet filled. Otherwise
-    a burst of inbound peers could keep us from dialling anyone.
+    Normally, a peer is evictable only if no topic uses it and it has been connected for ``GRACE_S``.
+    ``for_us`` means that we need room for an outbound dial. Such a dial ignores both conditions until the
+    slots reserved for chosen peers are full. This keeps a burst of inbound peers from blocking our dials.
 
     The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
     lowest score, then the newest connection.
@@ -94,7 +98,7 @@ class EvictionPolicy:
             self._crowded.set()
 
     def make(self) -> None:
-        """Make room for a dial of our own; a full pool evicts an inbound peer.
+        """Make room for an outbound connection by evicting an inbound peer if the pool is full.
 
         Raises LimitReached when no peer may be evicted.
         """

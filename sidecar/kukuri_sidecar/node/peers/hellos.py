@@ -1,7 +1,8 @@
-"""Asks connected sidecars for their time and instance id, to detect clock skew and copied identities.
+"""The hello protocol, which asks connected sidecars for their clock time and a random process id.
 
-Requests go out when a connection is established and on demand, never periodically. Nothing is sent to plain
-iroh nodes, or while ``gossip.announce_capabilities`` is off.
+The responses reveal clock skew, and two processes that share one endpoint id. We send requests on new
+connections and on demand, never periodically. Plain iroh nodes get no requests. Turning off
+``gossip.announce_capabilities`` disables the protocol.
 """
 
 from __future__ import annotations
@@ -26,35 +27,40 @@ from kukuri_sidecar.wire.hello_message import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 
-# A request is sent this many times at most: datagrams get lost, and older sidecars never answer.
+# We send a hello request up to this many times, because datagrams can be lost. We then give up, because older
+# sidecars never respond.
 ATTEMPTS = 3
 RETRY_S = 1.0
-# Answers that take longer than this are ignored, which keeps the error of a clock reading below 5 s.
+# We ignore responses that take longer than this. Our estimate of the peer's clock can be off by half the
+# round trip, so this limits the error to 5 s.
 ANSWER_TIMEOUT_S = 10.0
-FRESH_S = 1.0  # ``refresh`` sends no request if the previous one is younger than this.
-ANSWERS_PER_S, ANSWERS_BURST = 2.0, 8.0  # Rate limit of our answers on each connection.
-# A duplicate identity is remembered for this long, and causes no second event meanwhile.
+FRESH_S = 1.0  # Wait at least this long before asking a peer for its time again.
+# Our hello responses on each connection are limited to this rate and burst size.
+ANSWERS_PER_S, ANSWERS_BURST = 2.0, 8.0
+# When two processes share an endpoint id, we emit one event and suppress repeats for this long.
 DUPLICATE_KEPT_S = 300.0
-MAX_DUPLICATES = 64  # Further reports of duplicate identities are ignored until a remembered one expires.
+MAX_DUPLICATES = 64  # We track at most this many reports of duplicate endpoint ids and drop the excess.
 
 
 @dataclass(eq=False, slots=True)
 class _HelloExchange:
-    """The requests and answers on one connection. Times are monotonic seconds."""
+    """Tracks the hello requests and responses on one connection. Times are monotonic seconds."""
 
     connection: Connection
     connected_at: float
     answers: TokenBucket = field(default_factory=lambda: TokenBucket(ANSWERS_PER_S, ANSWERS_BURST))
     number: int = 0
     asked_at: float = -inf
-    attempts: int = 0  # How often the current request was sent; 0 once it is answered.
+    attempts: int = 0  # Counts the transmissions of the pending request. A response resets it to 0.
     # A random id that identifies the peer's process; None until the peer has answered.
     instance: int | None = None
-    alive_at: float = -inf  # When the last answered request was sent; the peer was still running then.
-    # The peer's Unix time minus our monotonic time, so that setting our own clock does not invalidate it.
+    # The peer was provably running at this time, because it answered a request that we sent then.
+    alive_at: float = -inf
+    # Add this offset to our monotonic time to get the peer's Unix time. Changes to our wall clock do not
+    # affect it.
     offset_s: float = 0.0
     is_copy: bool = False  # True once we have seen a second process with the peer's id.
-    # The peer's latest report on whether it sees a second process using our endpoint id.
+    # The peer tells us whether another process is using our endpoint id. This is its latest report.
     claim: CopyStatus = CopyStatus.NONE
 
     def is_pending(self, now: float) -> bool:
@@ -63,20 +69,21 @@ class _HelloExchange:
     def overlaps(self, other: _HelloExchange) -> bool:
         """Return whether the two connections lead to different processes that ran at the same time.
 
-        A restart never qualifies: the old process cannot answer a request sent after the new one connected.
+        A restarted peer gives False, because its old process stops responding before the new one connects.
         """
         is_concurrent = self.alive_at >= other.connected_at and other.alive_at >= self.connected_at
         return is_concurrent and self.instance != other.instance
 
 
 class Hellos:
-    """Knows the clocks of connected sidecars, and reports endpoint ids that two processes use at once."""
+    """Tracks the clocks of connected sidecars and detects processes that share an endpoint id."""
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._own_id = context.secret.endpoint_id
         self._exchanges: dict[EndpointId, dict[Connection, _HelloExchange]] = {}
-        # Maps (duplicate id, the peer that reported it or None if we saw it) to the entry's expiry time.
+        # Key: (duplicated endpoint id, reporting peer). The peer is None if we detected the duplicate
+        # ourselves. Value: the monotonic time when the report expires.
         self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
 
     def established(self, connection: Connection) -> None:
@@ -88,7 +95,7 @@ class Hellos:
                 self._ask(exchange)
 
     def lost(self, connection: Connection) -> None:
-        """Drop the hello state and the retry timer of a closed connection."""
+        """Stop the hello exchange on a closed connection and cancel its retry timer."""
         exchanges = self._exchanges.get(connection.peer, {})
         if exchange := exchanges.pop(connection, None):
             self._context.timer_queue.cancel(exchange)
@@ -122,12 +129,15 @@ class Hellos:
                 self._ask(one)
 
     def refresh_all(self) -> None:
-        """Call ``refresh`` for every connected sidecar."""
+        """Ask every connected sidecar for its current time."""
         for peer in self._exchanges:
             self.refresh(peer)
 
     def is_waiting(self, patience_s: float) -> bool:
-        """Return whether a peer that was asked within the last ``patience_s`` has given no final answer."""
+        """Return whether any hello request still awaits a final response.
+
+        Requests older than ``patience_s`` are ignored.
+        """
         since = anyio.current_time() - patience_s
         return any(
             one.asked_at > since and (one.attempts or one.claim is CopyStatus.CHECKING)
@@ -136,19 +146,22 @@ class Hellos:
         )
 
     def clock_ms(self, peer: EndpointId) -> int | None:
-        """Return the Unix time that the peer's clock shows now; None if the peer has not told it."""
+        """Estimate the peer's current clock time in Unix ms. Return None if the peer has not reported it."""
         for one in reversed(self._exchanges.get(peer, {}).values()):
             if one.instance is not None and self._is_on:
                 return round((anyio.current_time() + one.offset_s) * 1000)
         return None
 
     def ahead_s(self) -> tuple[float, ...]:
-        """Return, for each peer whose time we know, how many seconds our clock is ahead of that peer's."""
+        """Return our clock's lead over each peer's clock, in seconds. Unknown clocks are skipped."""
         ours_ms, clocks = self._context.wall_ms(), map(self.clock_ms, self._exchanges)
         return tuple((ours_ms - theirs_ms) / 1000 for theirs_ms in clocks if theirs_ms is not None)
 
     def duplicates(self) -> list[EndpointId]:
-        """Return the ids recently seen in two processes; our own appears once per peer that reported it."""
+        """Return the endpoint ids that two processes recently used at the same time.
+
+        If our own id is affected, it appears once for each peer that reported the duplicate.
+        """
         self._expire()
         return [endpoint_id for endpoint_id, _ in self._duplicates]
 
@@ -183,8 +196,8 @@ class Hellos:
         status = self._copy_status(exchange, now)
         answer = HelloAnswer(request.number, status, self._instance, self._context.wall_ms())
         exchange.connection.send_note(encode_hello(answer))
-        # Ask again: the peer may have ignored all our requests while it was still deciding whether to admit
-        # us.
+        # Our first request went unanswered, perhaps because the peer had not admitted us yet. The peer is
+        # evidently listening now, so retry.
         if exchange.instance is None and exchange.attempts == ATTEMPTS and exchange.number == 1:
             self._ask(exchange)
 
@@ -198,8 +211,8 @@ class Hellos:
                 if not one.is_copy:
                     one.is_copy = True
                     self._report(peer, None)
-                    # Tell this process that its id is duplicated. We use a request because requests are
-                    # retransmitted.
+                    # Tell the remote process that another process uses its endpoint id. The warning travels
+                    # in a hello request, because only requests are retransmitted.
                     self._ask(one)
 
     def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:

@@ -1,9 +1,11 @@
-"""Hole punching: two peers that share only a relay exchange addresses and ping each other simultaneously.
+"""NAT hole punching. Two peers swap addresses over a relay, then ping each other simultaneously.
 
-Sidecars exchange addresses in QUIC datagrams (``proto.quic.punching``), and plain iroh nodes in QUIC frames
-(``proto.quic.migration``). The side that dialled starts, because only it can migrate the connection (RFC 9000
-section 9). Nothing is sent, and no address disclosed, unless ``relay.mode`` is ``fallback`` and
-``gossip.announce_capabilities`` is on.
+Sidecars send their addresses in QUIC datagrams (``proto.quic.punching``). Plain iroh nodes use dedicated QUIC
+frames (``proto.quic.migration``). The QUIC client initiates, because only the client can migrate the
+connection (RFC 9000 section 9).
+
+Hole punching requires ``relay.mode = fallback`` and ``gossip.announce_capabilities``. Otherwise this module
+sends nothing and discloses no address.
 """
 
 from __future__ import annotations
@@ -24,12 +26,14 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
-NUDGE = 0  # This message number marks a request that is not part of a hole punching attempt.
-MAX_MIRRORS = 3  # We ask this many peers at once for our observed address, and keep this many answers.
+# Requests carry the number of their hole punching attempt. Requests outside any attempt carry this number.
+NUDGE = 0
+# To learn our public address, we query up to this many peers at once and keep up to this many responses.
+MAX_MIRRORS = 3
 
 
 class HolePuncher:
-    """Runs one ``Punching`` per relayed connection and collects our own address as peers see it."""
+    """Runs hole punching on each relayed connection, and learns our public address from peers."""
 
     def __init__(self, config: Config, rate_limit: DialRateLimit, timer_queue: TimerQueue) -> None:
         self.own_addresses: Callable[[], Iterable[SocketAddr]] = tuple
@@ -39,7 +43,7 @@ class HolePuncher:
         self._punchings: dict[Connection, Punching] = {}
         # We have already asked for our observed address on these connections, and do not ask twice.
         self._mirrors: dict[Connection, None] = {}
-        # Maps each peer that answered to the address that it observes for us.
+        # Key: a peer. Value: our public address as that peer sees it.
         self._seen: dict[EndpointId, SocketAddr] = {}
         self.configure(config)
 
@@ -63,7 +67,7 @@ class HolePuncher:
                 connection.probe(self._allowed(connection.announced, now), own=self._ours())
 
     def announced(self, connection: Connection) -> None:
-        """Restart hole punching, because a plain iroh node has named a new address."""
+        """Restart hole punching, because a plain iroh node has advertised a new address."""
         punching = self._punchings.get(connection)
         if punching and punching.may_be_asked(anyio.current_time()):
             self.begin(connection)
@@ -75,7 +79,7 @@ class HolePuncher:
             self._timer_queue.cancel((self, connection))
 
     def is_mutual(self, connection: Connection) -> bool:
-        """Return whether the peer takes part in hole punching: an iroh node, or a sidecar with it enabled."""
+        """Return whether both sides take part in hole punching. Plain iroh nodes always support it."""
         if connection.is_iroh:
             return self.is_on
         punching = self._punchings.get(connection)
@@ -149,10 +153,13 @@ class HolePuncher:
         }
         return tuple(address for address in addresses if hosts[address.host])
 
-    # --- our own address as peers see it ------------------------------------------------------------------
+    # --- discovery of our public address ------------------------------------------------------------------
 
     def _look_in_mirrors(self) -> None:
-        """If our public address is unknown, ask public peers which address they see (only sidecars reply)."""
+        """If our public address is unknown, request it from peers that have a public IP.
+
+        Only sidecars reply; plain iroh nodes ignore the request.
+        """
         if self._seen or any(map(_is_global, self.own_addresses())):
             return
         others = (one for one in self.connections() if one not in self._mirrors)

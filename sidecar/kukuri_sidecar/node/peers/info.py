@@ -1,4 +1,4 @@
-"""What ``peer.connect`` and ``peer.list`` report of a peer."""
+"""Result types of the RPC methods ``peer.connect`` and ``peer.list``."""
 
 from __future__ import annotations
 
@@ -52,7 +52,10 @@ def describe(
     topics: tuple[TopicId, ...],
     instants: Instants,
 ) -> PeerStatus:
-    """Build a ``peer.list`` entry, with the peer's address sources and the topics where it is a neighbour."""
+    """Build the peer's row for the ``peer.list`` RPC result.
+
+    ``origins`` names the sources of its addresses. ``topics`` lists the topics in which it is our neighbour.
+    """
     connection = peer.connections[-1] if peer.connections else None
     state: PeerState | Literal["blocked"]
     if standing.is_refused:

@@ -1,4 +1,4 @@
-"""Store of what the application set for single peers: blocked, pinned, a weight."""
+"""Stores the application's block, pin and weight settings for individual peers."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_BLOCKED = 1024  # Matches the gossip core's limit on blocked peers, ``GossipConfig.max_blocked``.
-MAX_PINNED = 64  # Matches ``GossipConfig.max_pinned``, and exceeds the default of ``max_peers``.
-MAX_OPINIONS = 2048  # Limit on peers with any setting: blocked, pinned or weighted.
+# The application may pin this many peers to protect them from eviction. The limit equals
+# ``GossipConfig.max_pinned`` and exceeds the default pool size.
+MAX_PINNED = 64
+MAX_OPINIONS = 2048  # At most this many peers in total can be blocked, pinned or weighted.
 
 
 class Opinion(Struct, frozen=True):
@@ -30,20 +32,23 @@ NEUTRAL = Opinion()
 
 
 class Opinions:
-    """Stores the settings of up to ``MAX_OPINIONS`` peers; default settings are not stored.
+    """Stores the block, pin and weight settings of up to ``MAX_OPINIONS`` peers.
 
-    Entries are never evicted to make room, because that could unblock a peer.
+    Peers with default settings take no space. A full store evicts nothing, because that could unblock a peer.
     """
 
     def __init__(self) -> None:
         self._opinions: dict[EndpointId, Opinion] = {}
 
     def of(self, endpoint_id: EndpointId) -> Opinion:
-        """Return the settings for the peer."""
+        """Return the peer's block, pin and weight settings, or the defaults if none are stored."""
         return self._opinions.get(endpoint_id, NEUTRAL)
 
     def set(self, endpoint_id: EndpointId, opinion: Opinion) -> None:
-        """Replace the settings for a peer; raises LimitReached, without a change, when there are too many."""
+        """Replace the peer's block, pin and weight settings.
+
+        Raises LimitReached and changes nothing if too many peers would be blocked, pinned or weighted.
+        """
         before = self.of(endpoint_id)
         is_more = {
             "blocked_peers": opinion.blocked > before.blocked,
@@ -59,7 +64,7 @@ class Opinions:
             self._opinions[endpoint_id] = opinion
 
     def restore(self, opinions: Iterable[tuple[EndpointId, Opinion]]) -> None:
-        """Take over the settings of the last run."""
+        """Load the block, pin and weight settings that were saved before the restart."""
         self._opinions |= dict(opinions)
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -81,7 +86,7 @@ class Opinions:
         return tuple(peer for peer, one in self._opinions.items() if one.pinned)
 
     def all(self) -> Mapping[EndpointId, Opinion]:
-        """Return all settings that are not neutral."""
+        """Return the ``Opinion`` of every peer that is blocked, pinned or weighted."""
         return dict(self._opinions)
 
     def __contains__(self, endpoint_id: object) -> bool:

@@ -1,4 +1,4 @@
-"""Moves live connections to a better path: from a relay to a direct one, or as ``relay.mode`` prefers."""
+"""Migrates open connections to the preferred path. That is a direct path, unless relays are preferred."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 # Minimum and maximum backoff between attempts to find a better path to a peer.
 LOOK_S, LOOK_MOST_S = 2.5, 30.0
-# A replacement dial waits this long so that neither side treats it as a simultaneous dial. The extra 0.5 s
-# allows for the two sides finishing the handshake at different times.
+# A connection must be this old before we dial a replacement. Otherwise the two would count as simultaneous
+# dials. The extra 0.5 s is needed because the two sides finish the handshake at different times.
 REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5
 REPLACE_MOST_S = 300.0  # Maximum backoff between direct dials to a peer that reached us through a relay.
-# After this much silence a keep-alive has gone unanswered, so other paths to the peer are tried.
+# If a peer is silent for this long, it has missed a keep-alive and we try other paths.
 SILENT_S = 7.0
 
 
 class PathUpgrades:
-    """Probes for better paths for open connections; it is idle unless a connected peer has a relay."""
+    """Probes for better paths to connected peers. It stays idle while none of them has a relay."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class PathUpgrades:
         self._has_relayed = anyio.Event()
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration, also to live connections."""
+        """Store the new configuration and re-evaluate the path of every open connection."""
         self._config = config
         self.look_at_all()
 
@@ -70,7 +70,10 @@ class PathUpgrades:
             self.look(connection.peer, self._records[connection.peer], at_once=True)
 
     async def run(self) -> None:
-        """Try direct addresses of relayed peers, and relays of peers that fell silent, until cancelled."""
+        """Periodically probe for better paths until cancelled.
+
+        For a relayed peer, we try its direct addresses. For an unresponsive direct peer, we try its relays.
+        """
         while True:
             await self._has_relayed.wait()
             connected = [(peer_id, peer) for peer_id, peer in self._records.items() if peer.connections]
@@ -81,7 +84,7 @@ class PathUpgrades:
             await anyio.sleep(LOOK_S)
 
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
-        """Switch between relay and direct path if the current path is not preferred or has gone silent.
+        """Probe the other path type (relay or direct) if the current path is silent or not preferred.
 
         Attempts back off while the current path still works; ``at_once`` resets the backoff.
         """

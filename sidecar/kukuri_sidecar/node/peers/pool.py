@@ -46,8 +46,7 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# A peer may have this many extra connections. Simultaneous dials leave one or two, so more indicate a faulty
-# peer.
+# A peer may have this many extra connections. Simultaneous dials cause at most two; more suggest a bug.
 MAX_SPARE_CONNECTIONS = 3
 HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
 
@@ -56,7 +55,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerPool(Service):
-    """All connections by peer. ``run`` runs the dials; call the other methods on the event loop."""
+    """Holds the connections to all peers. Dialling needs ``run`` to be active. Not thread-safe."""
 
     def __init__(
         self, context: NodeContext, transport: Transport, book: AddressBook, providers: ProviderRegistry
@@ -72,7 +71,7 @@ class PeerPool(Service):
         self._peers: PeerRecords = {}
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
-        self.on_opinion: Signal[[]] = Signal()  # Fires whenever the set of refused or pinned peers changes.
+        self.on_opinion: Signal[[]] = Signal()  # Fires when a peer's block, ban, pin or weight is updated.
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
@@ -120,8 +119,7 @@ class PeerPool(Service):
     ) -> None:
         """Register the service that uses the connections; call this before ``run``.
 
-        ``user_for`` returns the event handler for a new connection. ``unreachable`` is called when a dial
-        fails.
+        ``user_for`` returns a new connection's event handler. ``unreachable`` is called when a dial fails.
         """
         self._user_for, self._dials.unreachable = user_for, unreachable
         self._topics_of = self._eviction.topics_of = topics_of
@@ -132,11 +130,10 @@ class PeerPool(Service):
         own_addresses: Callable[[], Iterable[SocketAddr]] | None = None,
         explain: Callable[[SidecarError], SidecarError] | None = None,
     ) -> None:
-        """Let dials use services that are built after the pool; call this before ``run``.
+        """Inject the dependencies that are created after the pool. Call this before ``run``.
 
-        ``finder`` looks up a peer's addresses by its id. ``own_addresses`` returns our addresses, to check
-        whether a peer's private address is in one of our networks. ``explain`` maps the error of a failed
-        dial to its underlying cause.
+        ``finder`` looks up a peer's addresses. ``own_addresses`` returns our addresses, which tell us the
+        private networks we can reach. ``explain`` turns a dial error into a more specific error.
         """
         self._searches.finder = finder
         if own_addresses:
@@ -147,11 +144,11 @@ class PeerPool(Service):
 
     @property
     def opinions(self) -> Opinions:
-        """The application's settings for peers."""
+        """The block, pin and weight settings that the application has assigned to peers."""
         return self.reputation.opinions
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration; peers beyond a lower ``max_peers`` are disconnected."""
+        """Apply a new configuration. If ``max_peers`` was lowered, disconnect the excess peers."""
         self._config = config
         for part in (
             self._dials,
@@ -164,7 +161,7 @@ class PeerPool(Service):
             part.configure(config)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Run the dials until cancelled."""
+        """Run the pool's background tasks (dials, path upgrades and eviction) until cancelled."""
         async with anyio.create_task_group() as tasks:
             self._dials.open(tasks)
             self.admission.open(tasks)
@@ -172,10 +169,10 @@ class PeerPool(Service):
             task_status.started()
             try:
                 await self._eviction.run()
-            finally:  # Refuse new dials, which connections that close during shutdown could still request.
+            finally:  # Disable dialling, because connections that close at shutdown may trigger redials.
                 self._dials.close()
 
-    # --- for the topics service ------------------------------------------------------------------------
+    # --- methods called by the gossip topics service ---------------------------------------------------
 
     def connection(self, endpoint_id: EndpointId) -> Connection | None:
         """Return the connection to send on, None when the peer is not connected."""
@@ -185,8 +182,8 @@ class PeerPool(Service):
     def want(self, endpoint_id: EndpointId, *, for_host: bool = False) -> bool:
         """Dial the peer if necessary; return whether it is now connected or being dialled.
 
-        Blocked, banned and backed-off peers are not dialled. A dial reports its result through the
-        ``user_for`` or ``unreachable`` callback, never before this method has returned.
+        Peers that are blocked, banned or in backoff are not dialled. The dial's outcome is always reported
+        asynchronously, through the callbacks registered with ``serve``.
         """
         if self.reputation.refuses(endpoint_id):
             return False
@@ -201,7 +198,7 @@ class PeerPool(Service):
 
     @property
     def dialled_for_topics(self) -> tuple[EndpointId, ...]:
-        """Peers that we dialled or are dialling although the host has not asked for them."""
+        """Outbound peers, connected or still being dialled, that the application did not request."""
         return tuple(
             endpoint_id
             for endpoint_id, peer in self._peers.items()
@@ -221,7 +218,7 @@ class PeerPool(Service):
 
     @property
     def wanted_by_host(self) -> tuple[EndpointId, ...]:
-        """Peers that the host wants connected."""
+        """Peers that the application has asked us to connect to."""
         return tuple(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_for_host)
 
     def give_up(self, endpoint_id: EndpointId) -> None:
@@ -242,22 +239,22 @@ class PeerPool(Service):
         return peer.last_error if peer else None
 
     def recognise(self, endpoint_id: EndpointId, capabilities: Capability) -> None:
-        """Store a sidecar's capabilities; they are unverified when another peer passed them on."""
+        """Store the peer's advertised capabilities. They may come from a third party, unverified."""
         peer = self._peers.get(endpoint_id)
         if peer:  # Capabilities alone do not justify creating a record for an unknown peer.
             peer.capabilities = capabilities
 
     def is_sidecar(self, endpoint_id: EndpointId) -> bool:
-        """Return whether the peer is known to have announced a sidecar's capabilities."""
+        """Return whether the peer has advertised capabilities, which plain iroh nodes never do."""
         peer = self._peers.get(endpoint_id)
         return peer is not None and peer.capabilities is not None
 
     def knows(self, endpoint_id: EndpointId) -> bool:
-        """Return whether we ever dealt with the peer, have an address of it, or a setting for it."""
+        """Return whether the peer is in the pool, in the address book, or blocked, pinned or weighted."""
         return endpoint_id in self._peers or endpoint_id in self.book or endpoint_id in self.opinions
 
     def learn(self, hint: PeerHint, origin: str) -> bool:
-        """Store addresses and relays of a peer; return whether one of them was unknown.
+        """Store the peer's addresses and relays. Return True if any of them is new.
 
         A new address or relay resets the peer's backoff and is added to any dial in progress.
         """
@@ -290,14 +287,15 @@ class PeerPool(Service):
             self._dials.network_changed(lost_address=False)
             self._upgrades.look_at_all()
 
-    # --- for the host ----------------------------------------------------------------------------------
+    # --- methods called on behalf of the application ---------------------------------------------------
 
     async def connect(self, hint: PeerHint, timeout_s: float, *, persist: bool = False) -> ConnectedPeer:
-        """Dial the peer now, or return the live connection; ``persist`` makes the next run dial it too.
+        """Connect to the peer unless already connected. With ``persist``, also redial it after a restart.
 
-        Raises InvalidPeer for our own id, PeerBlocked, Cancelled after ``disconnect``, and every error of
-        ``QuicEndpoint.dial``. Callers share a dial: when one of them times out, the others still get the
-        result.
+        Concurrent callers share one dial, but each has its own timeout.
+
+        Raises InvalidPeer for our own id, and Cancelled if ``disconnect`` interrupts the dial. Also raises
+        PeerBlocked and the errors of ``QuicEndpoint.dial``.
         """
         endpoint_id = hint.endpoint_id
         if endpoint_id == self.own_id:
@@ -326,16 +324,16 @@ class PeerPool(Service):
         return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
 
     async def meet(self, address: SocketAddr) -> EndpointId:
-        """Dial an address of an unknown peer and return its authenticated id.
+        """Return the authenticated id of the peer at ``address``, dialling the address if necessary.
 
         Raises the same errors as ``QuicEndpoint.dial``.
         """
         return self.peer_at(address) or await self._dials.meet(address)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
-        """Dial only the peer's known addresses, in a separate dial, so that any error refers to them.
+        """Dial the peer's known addresses without a lookup, so that any error is about those addresses.
 
-        Raises PeerBlocked, DnsFailure, NoAddresses if none is known, and the errors of ``QuicEndpoint.dial``.
+        Raises PeerBlocked, DnsFailure, NoAddresses or any error of ``QuicEndpoint.dial``.
         """
         self.reputation.require_welcome(endpoint_id)
         await self._dials.reach(endpoint_id, timeout_s)
@@ -348,10 +346,10 @@ class PeerPool(Service):
         return None
 
     def judge(self, endpoint_id: EndpointId, opinion: Opinion) -> None:
-        """Store the application's settings for a peer; a blocked one is disconnected and no longer dialled.
+        """Store the peer's block, pin and weight settings. Blocking disconnects it and prevents dials.
 
-        Messages that it wrote may still arrive through other peers. Raises UnknownPeer for an id never heard
-        of, and LimitReached when there are too many settings.
+        Other peers may still forward a blocked peer's messages to us. Raises UnknownPeer for an unknown id,
+        and LimitReached if too many peers are blocked, pinned or weighted.
         """
         if not self.knows(endpoint_id):
             raise UnknownPeer("this endpoint id was never heard of")
@@ -381,7 +379,7 @@ class PeerPool(Service):
     async def disconnect(self, endpoint_id: EndpointId, *, forget: bool) -> bool:
         """Close the peer's connections and cancel its dial; return whether it was connected.
 
-        ``forget`` also deletes its addresses and its record. Raises UnknownPeer for an id never heard of.
+        With ``forget``, also delete the peer's addresses and record. Raises UnknownPeer for an unknown id.
         """
         peer = self._peers.get(endpoint_id)
         if not self.knows(endpoint_id):
@@ -400,7 +398,7 @@ class PeerPool(Service):
         return bool(connections)
 
     def list(self) -> Sequence[PeerStatus]:
-        """Return every peer that was dialled, is connected, has a setting or was named by some source."""
+        """Return the status of every known peer, whether or not it is connected."""
         known = dict.fromkeys([*self._peers, *self.book.known(), *self.opinions.all()])
         return [
             describe(
@@ -420,7 +418,7 @@ class PeerPool(Service):
         return self._eviction.taken
 
     def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:
-        """Count the peers in ``wanted`` as (tried, connected).
+        """Return how many of the ``wanted`` peers we have tried to reach, and how many are connected.
 
         A peer counts as tried if it is connected, is being dialled, or its last dial failed.
         """
@@ -471,7 +469,7 @@ class PeerPool(Service):
         if endpoint_id == self.own_id:
             connection.close(0, "our own address")
             return _Ended()
-        # When we dial by address alone, we learn only now whether the peer is blocked or banned.
+        # A dial by address reveals the peer's id only after the handshake, so check blocks and bans here.
         if self.reputation.refuses(endpoint_id):
             connection.close(0, "disconnected by the application")
             return _Ended()
@@ -505,7 +503,7 @@ class PeerPool(Service):
         return self._user_for(connection)
 
     def lost(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Remove a closed connection from the pool; its event handler calls this exactly once."""
+        """Remove a closed connection from the pool. Call this exactly once per connection."""
         self._punches.end(connection)
         self._dial_back.lost(connection)
         self.hellos.lost(connection)
@@ -539,7 +537,7 @@ class PeerPool(Service):
         self.hellos.noted(connection, data)
 
     def _tell_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-        """Report a changed path, whether the connection migrated or another one took over."""
+        """Notify the application if the peer's path has switched between direct and relay."""
         connection = peer.connections[-1]
         if connection.path != peer.path:
             peer.path = connection.path
@@ -559,7 +557,7 @@ class PeerPool(Service):
 
 
 class _Ended:
-    """Ignores the events of a connection that we closed because it led to ourselves or a refused peer."""
+    """A no-op event handler for rejected connections (to ourselves, or to a blocked or banned peer)."""
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None: ...
 

@@ -1,4 +1,4 @@
-"""What the connection pool keeps per peer: connections, the current dial, the result of earlier dials."""
+"""The pool's per-peer records, which hold connections, the running dial and past dial results."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from kukuri_sidecar.node.peers.dial import Dial
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Connections established within this time (the handshake timeout) count as simultaneous dials.
+# Two connections to one peer count as simultaneous dials if they are established at most this far apart. The
+# value equals the handshake timeout.
 SIMULTANEOUS_S = 5.0
-MAX_RECORDS = 1024  # At this many peer records, adding a record evicts the record of an idle peer.
+MAX_RECORDS = 1024  # Once the pool has this many peer records, each new record evicts an idle peer's record.
 
 
 @dataclass
 class PeerRecord:
-    """State of one peer; each part of the pool writes its own fields."""
+    """One peer's connections, running dial and backoff timers. The pool's components share this record."""
 
     # Connections are ordered oldest first, and we send on the newest.
     connections: list[Connection] = field(default_factory=list)
@@ -28,13 +29,15 @@ class PeerRecord:
     retry_at: float = -inf  # The dial backoff ends at this monotonic time.
     last_error: SidecarError | None = None
     connected_ms: int | None = None
-    path: str | None = None  # "direct" or "relay", as last reported to the host; None while disconnected.
-    looks: int = 0  # Counts the attempts to find a better network path, for their backoff.
+    # The path that we last reported to the application: "direct" or "relay". It is None while disconnected.
+    path: str | None = None
+    looks: int = 0  # Counts the attempts to find a better path. The backoff grows with this count.
     look_at: float = -inf  # Earliest monotonic time of the next attempt to find a better path.
     # True if the host application asked for this peer, False if only gossip needs it.
     is_for_host: bool = False
     is_kept: bool = False  # If True, the peer is dialled again after a restart.
-    searches: int = 0  # Counts the address lookups since the peer last connected, for their backoff.
+    # Counts the address lookups since the peer last connected. The lookup backoff grows with this count.
+    searches: int = 0
     search_at: float = -inf  # Earliest monotonic time of the next automatic address search.
     is_forgotten: bool = False  # If True, this record is deleted once the peer has no connection or dial.
     # None if the peer has announced no capabilities, in which case we treat it as a plain iroh node.
@@ -42,24 +45,25 @@ class PeerRecord:
 
 
 PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
-"""Maps each peer to its record. Records in use are never evicted, so the size can exceed ``MAX_RECORDS``."""
+"""The pool's peer table. It can exceed ``MAX_RECORDS``, because records in use are never evicted."""
 
 
 def supersedes(new: Connection, old: Connection) -> bool:
     """Return whether both sides will see ``new`` as replacing ``old``, rather than as a simultaneous dial.
 
-    This normally requires a gap of ``SIMULTANEOUS_S``. A plain iroh node always sends on its newest
-    connection, so there it is enough that we dialled ``new`` after ``old`` was established.
+    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. A plain iroh node needs
+    no such gap, because it always sends on its newest connection. We only need to have dialled it after
+    ``old`` was established.
     """
     is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
     return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S
 
 
 def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
-    """Return the peer's record, creating it if needed; a full table first evicts its oldest idle record.
+    """Return the peer's record, creating it if needed.
 
-    Peers that the host application asked for are evicted last, so that a flood of unknown peers cannot
-    displace them.
+    A full table evicts its oldest idle record. Peers requested by the application are evicted last, so a
+    flood of unknown peers cannot displace them.
     """
     peer = records.get(endpoint_id)
     if peer is None:
@@ -70,7 +74,7 @@ def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
 
 
 def drop_forgotten(records: PeerRecords, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-    """Delete the record if the host asked for that and the peer has no connection or dial any more."""
+    """Delete a record that is marked for deletion, unless the peer still has a connection or a dial."""
     if peer.is_forgotten and not peer.connections and not peer.dial:
         records.pop(endpoint_id, None)
 

@@ -1,4 +1,4 @@
-"""Decides which peers are refused: those the application blocked and those banned for their behaviour."""
+"""Decides which peers to refuse. The application can block a peer, and we ban peers that misbehave."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _log = logging.getLogger(__name__)
 
 
 class Standing(Struct, frozen=True):
-    """The application's settings for a peer, our own rating, and the ban if there is one."""
+    """A peer's reputation: its block, pin and weight settings, its behaviour score and any ban."""
 
     opinion: Opinion
     score: float  # Rates the peer's behaviour only; the application's weight is not included.
@@ -33,7 +33,7 @@ class Standing(Struct, frozen=True):
 
 
 class Reputation:
-    """Combines the application's settings with our own rating. ``on_ban`` is called for each banned peer."""
+    """Tracks the application's blocks and pins, and scores peer behaviour. Calls ``on_ban`` on a ban."""
 
     def __init__(self, rng: Rng) -> None:
         self.opinions = Opinions()
@@ -41,7 +41,7 @@ class Reputation:
         self.on_ban: Callable[[EndpointId], None] = lambda _: None
 
     def of(self, peer: EndpointId) -> Standing:
-        """Return settings, rating and ban of the peer."""
+        """Return a snapshot of the peer's reputation, including its score and any active ban."""
         now = anyio.current_time()
         return Standing(
             self.opinions.of(peer),
@@ -55,7 +55,7 @@ class Reputation:
         return self.opinions.of(peer).blocked or self.conduct.ban(peer, anyio.current_time()) is not None
 
     def require_welcome(self, peer: EndpointId) -> None:
-        """Raise PeerBlocked when the peer is refused."""
+        """Raise PeerBlocked if the peer is blocked or banned."""
         if self.opinions.of(peer).blocked:
             raise PeerBlocked("the application has blocked this peer", reason="application")
         if ban := self.conduct.ban(peer, anyio.current_time()):
@@ -72,7 +72,10 @@ class Reputation:
             self.on_ban(peer)
 
     def refused(self) -> tuple[tuple[EndpointId, ...], float]:
-        """Return the refused peers, at most ``MAX_BLOCKED``, and when (monotonic) the next ban ends."""
+        """Return (blocked and banned peers, monotonic time when the next ban expires).
+
+        At most ``MAX_BLOCKED`` peers are returned.
+        """
         bans = self.conduct.bans(anyio.current_time())
         everybody = dict.fromkeys([*self.opinions.blocked, *reversed(bans)])
         return tuple(everybody)[:MAX_BLOCKED], min((ban.until for ban in bans.values()), default=inf)

@@ -1,4 +1,4 @@
-"""Searches for the addresses of peers that are known only by id or do not answer at known addresses."""
+"""Looks up a peer's addresses when we have none, or when the known addresses do not respond."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId
 
-SEARCH_TIMEOUT_S = 15.0  # a lookup in the public DHT takes 2 to 8 s
-SEARCH_PAUSE_MIN_S = 0.5  # Searches back off, because each reveals to about 30 DHT nodes which peer we want.
+SEARCH_TIMEOUT_S = 15.0  # The timeout leaves room for a public DHT lookup, which takes 2 to 8 s.
+# Initial backoff between lookups of one peer. We back off for privacy: each lookup reveals the peer's id to
+# about 30 DHT nodes.
+SEARCH_PAUSE_MIN_S = 0.5
 SEARCH_PAUSE_MAX_S = 300.0  # Upper limit of the backoff between failed searches.
 
 
@@ -26,12 +28,15 @@ class Finder(Protocol):
 
     @property
     def can_find(self) -> bool:
-        """Return whether there is any source to ask."""
+        """Return whether any discovery source is enabled."""
 
     async def find(
         self, endpoint_id: EndpointId, found: Callable[[Discovered], None], timeout_s: float
     ) -> dict[str, str]:
-        """Search until all sources are done or time is up; return the error kind of each failed source."""
+        """Look up the peer in all discovery sources, and call ``found`` with each result.
+
+        Returns {source name: error kind} for the failed sources.
+        """
 
 
 class PeerSearches:
@@ -48,13 +53,13 @@ class PeerSearches:
         self._config = config
 
     def may_begin(self, peer: PeerRecord) -> bool:
-        """Return whether there is a source to ask and the pause since the last search is over."""
+        """Return whether discovery is enabled and the peer's lookup backoff has expired."""
         can_find = self.finder is not None and self.finder.can_find
         return can_find and anyio.current_time() >= peer.search_at
 
     async def run(self, endpoint_id: EndpointId, peer: PeerRecord) -> dict[str, str]:
-        """Search for the peer in every source; return the error kind of each failed source."""
-        assert self.finder is not None  # noqa: S101 - may_begin comes first
+        """Look up the peer in all discovery sources. Return {source name: error kind} for the failures."""
+        assert self.finder is not None  # noqa: S101 - callers check may_begin() first
         peer.searches += 1
         peer.search_at = anyio.current_time() + backoff(
             peer.searches, self._rng, least_s=SEARCH_PAUSE_MIN_S, most_s=SEARCH_PAUSE_MAX_S

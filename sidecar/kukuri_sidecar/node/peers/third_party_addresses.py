@@ -1,4 +1,4 @@
-"""Filter for the addresses and relays that third parties name for a peer."""
+"""Filters the peer addresses and relay URLs that we learn from third parties."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-# Addresses from these sources are unsigned and are filtered here. Discovery providers filter their signed
-# records themselves.
+# These sources supply unsigned addresses, which this module filters. Discovery providers are not listed,
+# because they filter their own results.
 HEARSAY = ("gossip",)
 
 
 def worth_learning(
     hint: PeerHint, origin: str, own_addresses: Iterable[SocketAddr] | None, own_relays: Collection[str]
 ) -> tuple[Iterable[HostPort | SocketAddr], tuple[str, ...]]:
-    """Return the addresses and relays of ``hint`` to store; hints from the application are not filtered.
+    """Return the addresses and relays in ``hint`` that are safe to store.
 
-    ``own_addresses`` is used to drop private addresses outside our networks. If it is None, all addresses are
-    kept.
+    Hints from the application are not filtered. A gossiped private address must share a network with one of
+    ``own_addresses``. Pass None to skip that check.
     """
     hosts: Iterable[HostPort | SocketAddr] = hint.hosts
     relays = hint.relay_urls

@@ -1,4 +1,4 @@
-"""Registry of discovery providers and of pending requests to them, which time out after ``PATIENCE_S``."""
+"""Tracks the custom discovery providers and our pending requests to them."""
 
 from __future__ import annotations
 
@@ -18,15 +18,16 @@ from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# Few providers may register, because every request is sent to all providers that support it.
+# The limit on providers is low, because each request fans out to every provider that supports it.
 MAX_PROVIDERS = 8
 # Maximum number of pending requests over all providers. It leaves room for 64 topics and 8 dials that query
 # providers at the same time.
 MAX_QUESTIONS = 256
-# A provider's response may list at most this many peers, as many as ``topic.join`` accepts for bootstrap.
+# A provider's response may list at most this many peers. ``topic.join`` has the same limit on bootstrap
+# peers.
 MAX_ITEMS = 64
-MAX_ANSWERS = 64  # maximum number of partial responses to one request
-# A request to a provider times out after this long, which is also the default of ``discovery.resolve``.
+MAX_ANSWERS = 64  # A provider may send at most this many partial responses to one request.
+# Requests to a provider time out after this long. The ``discovery.resolve`` RPC has the same default timeout.
 PATIENCE_S = 10.0
 
 Ask = Callable[[ProviderRequestEvent], bool]
@@ -84,7 +85,7 @@ class ProviderRegistry(Service):
         return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict from the name of each resource limit to (current usage, limit)."""
+        """Return the usage of each resource limit, as limit name -> (used, maximum)."""
         answers = max((question.answers for question in self._questions.values()), default=0)
         return {
             "providers": (len(self._providers), MAX_PROVIDERS),
@@ -151,9 +152,9 @@ class ProviderRegistry(Service):
     ) -> bool:
         """Accept a provider's response; return False if the request is no longer pending.
 
-        An error rejects the whole response: InvalidParams if the id was never issued, InvalidPeer (with
-        ``index``) if an item does not fit the request, and LimitReached for a non-final response beyond
-        ``MAX_ANSWERS``.
+        Raises InvalidParams if we never issued ``request_id``. Raises InvalidPeer, with the item's index, if
+        an item does not match the request. Raises LimitReached after ``MAX_ANSWERS`` partial responses. In
+        each case the whole response is discarded.
         """
         if not 0 < request_id <= self._last_id:
             raise InvalidParams(

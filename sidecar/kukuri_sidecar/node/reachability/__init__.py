@@ -1,7 +1,7 @@
-"""Reachability of this node: own addresses, port mapping, home relay, blocked UDP, network changes.
+"""Tracks how peers can reach this node: our addresses, port mapping, home relay and UDP availability.
 
-Unanswered datagrams have many causes, so ``udp_block_detector`` reports blocked UDP only if several hosts
-stay silent while a server answers over TCP, or if the operating system refuses to send.
+``udp_block_detector`` reports blocked UDP in two cases: the OS refuses to send, or several hosts stay silent
+while TCP works. Silence alone is not enough, because it has many causes.
 
 ``port_mapping`` asks the router to open our port by PCP or NAT-PMP (``proto.port_lease``) or UPnP
 (``net.upnp``).

@@ -1,4 +1,4 @@
-"""Choice of the home relay: the configured relay with the lowest latency, where other peers reach us."""
+"""Chooses our home relay, through which peers reach us. The configured relay with the lowest RTT wins."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
 
-# Connecting to the four public relays is delayed this long at startup, so that loading TLS and the handshakes
-# do not slow the first RPC responses.
+# At startup, wait this long before connecting to the four public relays. Otherwise TLS setup would slow down
+# the first RPC responses.
 PUBLIC_DELAY_S = 0.25
 MEASURE_S = 1.0  # Once one relay's latency is measured, wait this long for the other relays before choosing.
 # Wait this long before giving up on the home relay, so that a relay restart does not change our published
@@ -32,7 +32,7 @@ class HomeRelay(Service):
         self._changed = context.check_addresses
         self._urls = home_relays(context.config)
         self._news = anyio.Event()
-        self._is_asked = False  # True if choose_anew() was called after the current relay selection began.
+        self._is_asked = False  # True if relay selection must restart. ``choose_anew`` sets this flag.
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
@@ -57,12 +57,12 @@ class HomeRelay(Service):
         news.set()
 
     def facts(self) -> RelayFacts:
-        """Return the health check's input: the home relay and how many relays are configured and failing."""
+        """Return (home relay URL, configured relay count, failing relay count) for the health check."""
         failing = sum(self._paths.is_failing(url) for url in self._urls)
         return RelayFacts(self.url, len(self._urls), failing)
 
     async def ask(self, url: str) -> RelayUnavailable | None:
-        """Connect to the relay if necessary and wait, without a timeout, for the outcome.
+        """Wait until the relay connection succeeds or fails, connecting if needed. There is no timeout.
 
         Returns None if the relay has accepted us, otherwise the connection error.
         """
@@ -74,7 +74,7 @@ class HomeRelay(Service):
         return None if link.is_served else link.error
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Select a home relay and replace it when lost, until cancelled. Does not delay startup."""
+        """Select a home relay, and select again whenever it fails. This does not delay startup."""
         task_status.started()
         if self._urls == PUBLIC_RELAYS:
             await anyio.sleep(PUBLIC_DELAY_S)
@@ -100,7 +100,7 @@ class HomeRelay(Service):
                 await self._while_served(home)
 
     async def _while_served(self, home: str) -> None:
-        """Wait until the home relay has been down for ``PATIENCE_S``, or ``choose_anew`` is called."""
+        """Wait until the home relay has been down for ``PATIENCE_S`` or a new selection is requested."""
         while not self._is_asked:
             await self._until(lambda: not self._is_measured(home))
             with anyio.move_on_after(PATIENCE_S):
@@ -110,7 +110,7 @@ class HomeRelay(Service):
                 return
 
     async def _until(self, is_true: Callable[[], bool]) -> None:
-        """Wait until ``is_true()`` holds or ``choose_anew`` is called."""
+        """Wait until ``is_true()`` holds or a new relay selection is requested."""
         while not (is_true() or self._is_asked):
             await self._news.wait()
 

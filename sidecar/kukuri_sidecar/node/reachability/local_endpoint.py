@@ -101,7 +101,7 @@ class LocalEndpoint(Service):
         return tuple(address for address, _ in self._addresses_with_sources())
 
     def forwarded(self) -> tuple[SocketAddr, ...]:
-        """Return the addresses that a router forwards to us, by configuration or by a port mapping."""
+        """Return our port-forwarded external addresses, whether configured or mapped automatically."""
         return forwarded_addresses(
             self._context.config.net.advertise, self.mapped, self._dht.public_addresses
         )
@@ -111,7 +111,7 @@ class LocalEndpoint(Service):
         return self._endpoint.bound[0].port if self._endpoint.bound else 0
 
     def data(self, policy: Policy) -> EndpointData:
-        """Return those of our addresses and relay URLs that the privacy ``policy`` allows us to publish."""
+        """Return the addresses and relay URLs that the privacy ``policy`` allows us to publish."""
         return select(policy, self.addresses(), [self._home.url] if self._home.url else ())
 
     def peer_data(self) -> bytes:

@@ -25,10 +25,11 @@ def own_addresses(
 ) -> tuple[tuple[SocketAddr, AddressSource], ...]:
     """Return the addresses at which we may be reachable, as (address, source) pairs.
 
-    Sources are ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (as DHT
-    nodes see us) and ``interface``. A socket bound to every interface is reachable at each address of its
-    family; a machine without any address is still reachable on loopback. When there are too many addresses,
-    each family keeps some.
+    The source is ``advertised`` (configured), ``port_mapping`` (mapped by the router), ``dht_vote`` (observed
+    by DHT nodes) or ``interface``.
+
+    A wildcard socket contributes every interface address of its IP family, or loopback if the machine has no
+    addresses. If there are too many interface addresses, IPv4 and IPv6 share the available slots.
     """
     found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
     if mapped:
@@ -71,10 +72,9 @@ def forwarded_addresses(
 def nat(
     interfaces: Sequence[str], ports: Mapping[bool, int | None]
 ) -> Literal["none", "endpoint_independent", "address_dependent", "unknown"]:
-    """Return which kind of NAT we are behind, judged by IPv4 if we have an IPv4 address.
+    """Classify the NAT that we are behind. If we have an IPv4 address, only IPv4 is considered.
 
-    ``ports`` holds our external port as DHT nodes see it, under the key False for IPv4 and True for IPv6. The
-    value is None if different nodes see different ports.
+    ``ports[is_ipv6]`` is our external port as DHT nodes see it. It is None if the nodes see different ports.
     """
     v4 = [host for host in interfaces if ":" not in host]
     if any(ipaddress.ip_address(host).is_global for host in v4 or interfaces):
@@ -89,8 +89,8 @@ def online(
 ) -> Online:
     """Return our observed connectivity: online, local network only, or offline.
 
-    ``online`` requires a connection to a public address or a public relay. Relayed peers, which are None in
-    ``connected``, do not count.
+    We are online if we are connected to a public address or a public relay. ``connected`` holds the peers'
+    addresses. A relayed peer appears there as None and is ignored.
     """
     if relay_url and allowed_relay_urls([relay_url], ()):
         return Online.ONLINE

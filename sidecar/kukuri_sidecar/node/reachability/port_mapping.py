@@ -102,7 +102,7 @@ class PortMapping(Service):
         if all(ipaddress.ip_address(host).is_loopback for host in ports):
             return None
         gateway, own = find_gateway() or ("", "")
-        port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - a wildcard socket also serves ``own``
+        port = ports.get(own) or ports.get("0.0.0.0")  # noqa: S104 - this is a lookup, not a bind
         return (gateway, own, port) if port and own and not ipaddress.ip_address(own).is_global else None
 
     async def _live(self, gateway: str, own: str, port: int) -> None:

@@ -1,8 +1,7 @@
 """Detects blocked UDP from packet counters and TCP responses, without doing I/O or reading a clock.
 
-Silence alone proves nothing: a peer may have left, the DHT hosts may be dead, a cable may be unplugged. UDP
-counts as blocked when several hosts that should answer stay silent while a server answers over TCP, or when
-our own system refuses to send.
+UDP counts as blocked in two cases: the OS refuses to send, or several hosts stay silent while TCP works.
+Silence alone proves nothing, because the hosts may be down or we may be offline.
 """
 
 from __future__ import annotations
@@ -25,9 +24,9 @@ MIN_SILENT_HOSTS = 2
 # enough, because a full connection tracking table also causes occasional denials.
 MIN_DENIED = 3
 PAUSE_S = 10.0  # Wait at least this long between two UDP probes, and likewise between two TCP probes.
-LOOK_S = 0.5  # ``observe`` should be called at this interval while our datagrams go unanswered.
-# One ``observe`` call adds at most this much to the measured time without a response. A longer gap between
-# calls may mean that our process was busy or suspended, which says nothing about the network.
+LOOK_S = 0.5  # While our datagrams go unanswered, the detector should be polled at this interval.
+# A gap between two polls counts as at most this much network silence. A longer gap may only mean that our
+# process was busy or suspended.
 LONGEST_LOOK_S = 1.5
 
 
@@ -54,12 +53,13 @@ class Wish(Flag):
 class UdpBlockDetector:
     """Decides whether UDP is blocked and stores the result in the attribute ``udp``.
 
-    Call ``observe`` about once a second, and every ``LOOK_S`` while ``is_in_doubt``.
+    Call ``observe`` about once a second. While datagrams go unanswered (``is_in_doubt``), call it every
+    ``LOOK_S`` seconds.
     """
 
     def __init__(self, now: float) -> None:
         self.udp = Udp.UNKNOWN
-        self.is_local = False  # True if this machine (its firewall, say) blocks UDP, rather than the network.
+        self.is_local = False  # True if the UDP block is on this machine, for example in its firewall.
         self._before = Seen()
         self.restart(now)
 
@@ -69,10 +69,10 @@ class UdpBlockDetector:
         return self._silent_s is not None and self.udp is not Udp.BLOCKED
 
     def restart(self, now: float) -> None:
-        """Reset the UDP state to unknown; call this after moving to another network."""
+        """Forget whether UDP is blocked. Call this after moving to another network."""
         self.udp = Udp.UNKNOWN
         self._looked_at = now
-        # For how many seconds our datagrams have gone unanswered; None if no response is outstanding.
+        # Our datagrams have gone unanswered for this many seconds. It is None if we expect no response.
         self._silent_s: float | None = None
         # A TCP response counts as proof of being online only if it arrived at or after this time.
         self._proof_from: float | None = now

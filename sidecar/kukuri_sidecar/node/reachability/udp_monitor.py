@@ -16,7 +16,7 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import Udp
 from kukuri_sidecar.node.transport import Transport
 
-LATE_S = 1.0  # A peer counts as silent if we await its ACK and have received nothing from it for this long.
+LATE_S = 1.0  # A peer that owes us an ACK counts as unresponsive after this much silence.
 ASK_S = 5.0  # The HTTP request that tests whether TCP still works times out after this long.
 
 
@@ -38,12 +38,12 @@ class UdpMonitor(Service):
         self._discovery = discovery
         self._tallies = discovery.tallies
         self._verdict: UdpBlockDetector | None = None  # The detector is created by the first call of look().
-        self._was_blocked = False  # True from when UDP is found blocked until it is seen to work again.
+        self._was_blocked = False  # Set when UDP becomes blocked, and cleared when UDP works again.
         self._wants_answer = anyio.Event()
 
     @property
     def udp(self) -> Udp:
-        """The detector's latest verdict: UDP works, is blocked, or its state is unknown."""
+        """The detector's latest verdict on UDP: working, blocked or unknown."""
         return self._verdict.udp if self._verdict else Udp.UNKNOWN
 
     @property

@@ -1,4 +1,4 @@
-"""Standalone DHT nodes: one to bootstrap a private network from, or a whole network for tests.
+"""Runs standalone DHT nodes: a single bootstrap node for a private network, or a whole test network.
 
 Each node has its own socket, and all share one event loop. They know nothing of identities, QUIC or topics.
 """
@@ -33,15 +33,15 @@ MAX_NODES = 4_096  # Each node needs a socket, and a process has a limited numbe
 MAX_DELAY_MS = 10_000
 NAMED_NODES = 8  # At most this many node addresses are printed, which is enough to bootstrap from.
 PARALLEL_JOINS = 16  # This many nodes join at a time; more would be no faster, as joining is CPU-bound.
-# A joining node is given this many of the nodes closest to its id, plus this many random nodes.
+# A new node bootstraps from this many nodes closest to its id, plus the same number of random nodes.
 FIRST_CONTACTS = 8
 SUBNETS = 250  # The nodes of a test network are spread over this many /24 subnets of 127.1.0.0/16.
-# With this bind address, each node of a test network gets its own loopback IP address where the OS allows it.
+# If a test network binds to this address, each node gets its own loopback IP (where the OS supports that).
 NETWORK_HOST = "127.0.0.1"
 
 # A public node gets enough upload bandwidth to answer about 1,000 queries a second.
 PUBLIC = DhtCoreConfig(mode="server", serve_bytes_per_s=256_000.0)
-# The nodes of a local network may all share one address, so the limits for each address must be high.
+# On a local network, all DHT nodes may share one IP address, so the per-IP rate limits must be high.
 LOCAL = DhtCoreConfig(
     mode="server",
     queries_per_s=20_000.0,
@@ -49,15 +49,15 @@ LOCAL = DhtCoreConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    # Allow large responses to unverified addresses: read-only nodes of the Rust DHT implementation cannot be
-    # verified, and spoofing is no threat on a local network.
+    # Allow large responses to unverified addresses. We cannot verify read-only nodes of the Rust DHT
+    # implementation, and address spoofing is no threat on a local network.
     amplification=20.0,
 )
 
 
 @dataclass(frozen=True, slots=True)
 class DhtServerOptions:
-    """Options of `serve dht`. ``nodes`` > 1 starts a network.
+    """Options of the ``serve dht`` command. With ``nodes`` > 1, it runs a whole test network.
 
     ``dead`` is the fraction of nodes that stop answering once the network has formed; ``delay_s`` delays
     every datagram that we send.
@@ -127,7 +127,7 @@ class DhtServer:
             self._close()
 
     async def _form(self, tasks: TaskGroup) -> None:
-        """Start the nodes; each bootstraps from earlier nodes, some random and some close to its id."""
+        """Start the nodes. Each new node bootstraps from its closest running nodes and some random ones."""
         slots = anyio.CapacityLimiter(PARALLEL_JOINS)
         known: list[NodeInfo] = []
         async with anyio.create_task_group() as joins:

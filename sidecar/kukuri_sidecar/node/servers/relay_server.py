@@ -31,7 +31,8 @@ from kukuri_sidecar.wire.relay_url import canonical_relay_url
 MAX_QUEUE = 512
 HANDSHAKE_S = 30.0  # The handshake timeout is the same as in iroh-relay.
 SILENCE_S = 45.0  # A client that is silent this long is disconnected; live clients ping every 15 s.
-# Accept this many connections beyond the client limit, to answer latency probes and to send refusals.
+# Accept this many connections beyond the client limit, so that a full relay can still answer latency probes
+# and tell new clients that it is full.
 SPARE_CONNECTIONS = 64
 MAX_REQUEST_BYTES = 1_024  # The limit on HTTP request bodies is small, because valid requests have no body.
 MIN_BYTES_PER_S = MAX_FRAME_BYTES
@@ -41,8 +42,9 @@ MIN_BYTES_PER_S = MAX_FRAME_BYTES
 class RelayOptions:
     """Options of ``serve relay``. ``bytes_per_s`` limits what each client may send; 0 disables the limit.
 
-    ``urls`` are this relay's canonical URLs, which protocol version 3 needs to authenticate clients. The Host
-    header cannot be trusted instead: another relay could set it to impersonate one of its own clients.
+    ``urls`` lists this relay's canonical URLs. Relay protocol version 3 binds client authentication to the
+    URL. We cannot take the URL from the Host header, because a malicious relay could forge that header to
+    impersonate its own clients here.
     """
 
     bind: SocketAddr
@@ -92,7 +94,7 @@ class _ClientSocket:
         self._work.set()
 
     async def write(self) -> None:
-        """Send queued messages until the client is to be disconnected or has left."""
+        """Send queued messages to the client until either side ends the connection."""
         try:
             while not self._is_last or self._answers:
                 await self._work.wait()
@@ -108,7 +110,7 @@ class _ClientSocket:
 
 
 class RelayServer:
-    """The relay server; ``run`` starts it."""
+    """Forwards datagrams between iroh clients over WebSockets. Call ``run`` to start it."""
 
     def __init__(self, options: RelayOptions, rng: Rng) -> None:
         self._options = options
@@ -208,8 +210,8 @@ class RelayServer:
                     messages = await client.websocket.receive()
                 for message in messages:
                     self._perform(self._table.receive(client, message))
-                # Like iroh-relay, pause reading from a client over its rate limit, so that TCP backpressure
-                # slows it down.
+                # If the client exceeds its rate limit, pause reading so that TCP backpressure slows it down.
+                # iroh-relay does the same.
                 if bucket:
                     size = sum(map(len, messages))
                     await anyio.sleep(bucket.charge(anyio.current_time(), size))

@@ -1,5 +1,5 @@
-"""A small pkarr relay, and a DNS server for the records it stores, for private networks.
+"""A small pkarr relay and DNS server for private networks. Both serve the same signed records.
 
-Compatible with iroh and with pkarr's clients. It knows nothing of identities, topics or QUIC. Records are
-signed, so clients need no authentication; they are only rate limited.
+The servers are compatible with iroh and pkarr clients, and know nothing of identities, topics or QUIC.
+Clients are rate limited. They need no authentication, because records are signed.
 """

@@ -24,7 +24,8 @@ MAX_HOSTS = 16_384  # The PUT rate limiter tracks at most this many client IP ad
 # A packet without DNS records gets this Cache-Control max-age (pkarr's DEFAULT_MINIMUM_TTL).
 DEFAULT_MAX_AGE_S = 300
 MOST_MAX_AGE_S = 86_400  # The Cache-Control max-age never exceeds this (pkarr's DEFAULT_MAXIMUM_TTL).
-# A 64-bit If-Match timestamp has at most this many digits; int() would raise on thousands of digits.
+# Limit on the length of an If-Match timestamp. 20 digits fit any 64-bit value, and int() would raise on very
+# long input.
 MAX_DIGITS = 20
 CORS = {"access-control-allow-origin": "*"}
 PREFLIGHT = {
@@ -36,14 +37,14 @@ PREFLIGHT = {
 
 
 class PkarrRelay:
-    """Serves HTTP requests from a packet store. ``puts_per_s`` is the limit per client IP; 0 disables it."""
+    """Serves pkarr GET and PUT requests. ``puts_per_s`` limits PUTs per client IP; 0 means no limit."""
 
     def __init__(self, store: PacketStore, puts_per_s: float) -> None:
         self._store = store
         self._puts = BucketPerKey(puts_per_s, 2 * puts_per_s, MAX_HOSTS) if puts_per_s else None
 
     async def answer(self, request: HttpRequest) -> HttpReply:
-        """Answer one request."""
+        """Handle one HTTP request to fetch or store a signed packet."""
         path = request.target.partition("?")[0].removeprefix("/pkarr").removeprefix("/")
         if request.method == "OPTIONS":
             return HttpReply(HTTPStatus.NO_CONTENT, headers=PREFLIGHT)
@@ -102,7 +103,8 @@ def _max_age_s(packet: SignedPacket) -> int:
 def _has_it(packet: SignedPacket, since: str | None) -> bool:
     """Return whether ``packet`` is no newer than ``since``, the client's If-Modified-Since date.
 
-    HTTP dates have whole seconds, so a packet signed later within that second counts as modified.
+    HTTP dates have one-second resolution. A packet signed a fraction of a second after ``since`` counts as
+    newer.
     """
     try:
         return since is not None and packet.timestamp_us <= decode_http_date(since) * 1_000_000

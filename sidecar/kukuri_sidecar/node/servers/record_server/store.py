@@ -1,6 +1,6 @@
-"""Store of signed packets in an SQLite file, which a relay and several DNS servers may share.
+"""Stores signed pkarr packets in an SQLite file. A relay and several DNS servers may share the file.
 
-Every call blocks on the disk: use a thread.
+Every call blocks on disk I/O, so make it from a worker thread.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ CREATE INDEX IF NOT EXISTS packets_by_put ON packets (put_ms);
 
 
 class PacketStore:
-    """The newest packet of each key. When the store is full, the packet written longest ago is evicted."""
+    """Stores the newest packet for each public key. A full store evicts the least recently written."""
 
     def __init__(self, path: Path | None, wall_ms: WallMs, max_packets: int = MAX_PACKETS) -> None:
-        """Open or create the file; None keeps all packets in memory. Raises sqlite3.Error."""
+        """Open or create the database. If ``path`` is None, keep it in memory. Raises sqlite3.Error."""
         self._wall_ms = wall_ms
         self._max_packets = max_packets
         self._lock = threading.Lock()
@@ -42,16 +42,17 @@ class PacketStore:
         (self._count,) = self._db.execute("SELECT count(*) FROM packets").fetchone()
 
     def get(self, key: EndpointId) -> SignedPacket | None:
-        """Return the packet of ``key``, or None."""
+        """Return the packet stored under ``key``, or None if it is missing or has expired."""
         question = "SELECT signature, timestamp_us, dns FROM packets WHERE key = ? AND put_ms > ?"
         with self._lock:
             row = self._db.execute(question, (key, self._wall_ms() - KEPT_MS)).fetchone()
         return SignedPacket(key, *row) if row else None
 
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
-        """Store ``packet`` unless a newer one is there.
+        """Store ``packet`` unless the store has a newer packet for the same key.
 
-        Returns False, and changes nothing, if ``expected_us`` is given and differs from the stored timestamp.
+        ``expected_us`` makes this a compare-and-swap. If the stored timestamp differs, the call changes
+        nothing and returns False.
         """
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")

@@ -1,4 +1,4 @@
-"""DNS interface: serves the TXT records of signed packets below an origin domain.
+"""Serves the TXT records of signed pkarr packets over DNS, under the configured origin domains.
 
 iroh queries ``_iroh.<z-base-32 key>.<origin>``; other names in a packet are served as well. Source:
 iroh-dns-server 1.4.1 src/dns/node_zone_handler.rs.
@@ -26,10 +26,10 @@ from kukuri_sidecar.wire.dns_query import (
 )
 from kukuri_sidecar.wire.pkarr import parse_key
 
-# Negative answers have this short TTL, so a client that queried before an endpoint published soon finds it.
+# Negative responses have a short TTL, so that clients see a newly published record quickly.
 NO_TTL_S = 10
 MAX_HOSTS = 16_384  # The query rate limiter tracks at most this many client IP addresses.
-# This limit on UDP answers per IP address keeps the answers reflected at a spoofed address within 60 KB/s.
+# We rate-limit UDP responses per client IP. This caps a reflection attack at 60 KB/s per victim.
 ANSWERS_PER_S = 100.0
 
 
@@ -68,7 +68,7 @@ class Zone:
         if question.name == zone:
             return Rcode.NO_ERROR, []
         inner = question.name.removesuffix(f".{zone}")
-        # A backslash escapes a dot inside a label. No endpoint has such a name, and we could not encode it.
+        # Reject names that contain an escaped dot. No endpoint has such a name, and we cannot encode it.
         if "\\" in inner:
             return Rcode.NAME_ERROR, []
         try:
