@@ -100,10 +100,10 @@ class PkarrRecords:
 
         Raises an error only if every relay fails.
         """
-        questions = [partial(relay.get, endpoint_id) for relay in self._relays]
+        requests = [partial(relay.get, endpoint_id) for relay in self._relays]
         failures: list[SidecarError] = []
         newest_us = -1
-        async with aclosing(as_answered(questions)) as answers:
+        async with aclosing(as_answered(requests)) as answers:
             async for answer in answers:
                 if isinstance(answer, SidecarError):
                     failures.append(answer)
@@ -111,7 +111,7 @@ class PkarrRecords:
                     if not self._freshness.is_future(answer.timestamp_us):
                         newest_us = answer.timestamp_us
                     yield found
-        if failures and len(failures) == len(questions):
+        if failures and len(failures) == len(requests):
             raise failures[0]
 
     async def publish(self, data: EndpointData) -> int:

@@ -59,7 +59,7 @@ class Plugin:
         self._registry = registry
         self._own_id = own_id
         self._name = PREFIX + entry.name
-        self._unheard = 0
+        self._backlog = 0
 
     async def run(self) -> None:
         """Import and register the plugin, then serve until cancelled. A load failure is only logged."""
@@ -72,9 +72,9 @@ class Plugin:
             async with anyio.create_task_group() as tasks:
 
                 def ask(asked: ProviderRequestEvent) -> bool:
-                    if self._unheard >= MAX_UNHEARD:
+                    if self._backlog >= MAX_UNHEARD:
                         return False
-                    self._unheard += 1
+                    self._backlog += 1
                     tasks.start_soon(self._answer, portal, provider, asked)
                     return True
 
@@ -130,7 +130,7 @@ class Plugin:
     def _has_begun(self) -> None:
         # A request has started, so the plugin is not hung. Reset the backlog counter to zero. Decrementing
         # would be wrong, because the counter includes timed-out requests that will never start.
-        self._unheard = 0
+        self._backlog = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:
         """Validate a plugin's result and pass it to the registry. Return False if the request has ended."""

@@ -106,7 +106,7 @@ class RecordPublisher:
         # The addresses and relays that we last tried to publish, whether or not we succeeded.
         self._published = EndpointData()
         # True if the destination may still store our record. Only then is there anything to withdraw.
-        self._is_there = False
+        self._may_be_stored = False
         # The last record that we actually sent, as (contents, send time in Unix ms).
         self._sent: tuple[EndpointData, int] | None = None
         self._failures = 0
@@ -164,13 +164,13 @@ class RecordPublisher:
 
     def forgotten(self) -> None:
         """Republish our record, because the destination was replaced or has lost the record."""
-        self._published, self._is_there = EndpointData(), False
+        self._published, self._may_be_stored = EndpointData(), False
         self.changed()
 
     async def withdraw(self) -> None:
         """Try to withdraw our record by publishing empty data. Call this only after ``run`` has ended."""
-        if self._is_there:
-            await self._tell(EndpointData())
+        if self._may_be_stored:
+            await self._send(EndpointData())
 
     async def publish(self) -> Publication:
         """Publish now and return the result."""
@@ -192,15 +192,15 @@ class RecordPublisher:
     async def _publish(self) -> Publication:
         self._published = data = self._own_data(self._publishing.policy)
         is_empty = data == EndpointData()
-        if is_empty and not self._is_there:
+        if is_empty and not self._may_be_stored:
             self._failures = 0
             return Publication(self.name, False, 0, NoAddresses.kind, None)
-        self._is_there = True
-        stored, error = await self._tell(data)
+        self._may_be_stored = True
+        stored, error = await self._send(data)
         now = anyio.current_time()
         if error is None:
             self._failures = 0
-            self._is_there = not is_empty
+            self._may_be_stored = not is_empty
             pause = inf if is_empty else self._pause_s()
         else:
             self._failures += 1
@@ -213,15 +213,15 @@ class RecordPublisher:
         self._emit(PublishedEvent(cast("SinkName", self.name), publication.ok, error, publication.next_at_ms))
         return publication
 
-    async def _tell(self, data: EndpointData) -> tuple[int, str | None]:
+    async def _send(self, data: EndpointData) -> tuple[int, str | None]:
         """Publish ``data``; return (number of stored copies, error kind or None)."""
-        stored, error = await self._try_to_tell(data)
+        stored, error = await self._try_to_send(data)
         if error not in NOTHING_SENT:
             now = anyio.current_time()
             self._sent = disclosure_of(self._sink).said or data, self._instants.at_ms(now, now)
         return stored, error
 
-    async def _try_to_tell(self, data: EndpointData) -> tuple[int, str | None]:
+    async def _try_to_send(self, data: EndpointData) -> tuple[int, str | None]:
         try:
             with anyio.fail_after(PUBLISH_TIMEOUT_S):
                 return await self._sink.publish(data), None

@@ -40,7 +40,7 @@ class _Entry:
         return any(origin in self.by_origin for origin in HOST_ORIGINS)
 
     @property
-    def is_stranger(self) -> bool:
+    def is_untrusted(self) -> bool:
         """Return whether we know the peer only from third parties or from an inbound connection."""
         return not self.is_from_host and (self.proven is None or tuple(self.by_origin) == ("inbound",))
 
@@ -59,7 +59,7 @@ class AddressBook:
         self._entries: dict[EndpointId, _Entry] = {}
         # We know these peers only from third parties or inbound connections. The dict serves as a set in LRU
         # order.
-        self._strangers: dict[EndpointId, None] = {}
+        self._untrusted: dict[EndpointId, None] = {}
         # Counts the peers that discovery found; a peer that is evicted and found again counts twice.
         self.discovered = 0
 
@@ -140,12 +140,12 @@ class AddressBook:
     def adopt(self, other: AddressBook) -> None:
         """Replace the contents of this address book with those of ``other``."""
         self._entries = dict(other._entries)
-        self._strangers = dict(other._strangers)
+        self._untrusted = dict(other._untrusted)
 
     def forget(self, endpoint_id: EndpointId) -> None:
         """Delete everything about the peer."""
         self._entries.pop(endpoint_id, None)
-        self._strangers.pop(endpoint_id, None)
+        self._untrusted.pop(endpoint_id, None)
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
@@ -168,17 +168,17 @@ class AddressBook:
         return entry
 
     def _forget_one(self) -> None:
-        if len(self._strangers) > MAX_STRANGERS:
-            self.forget(next(iter(self._strangers)))
+        if len(self._untrusted) > MAX_STRANGERS:
+            self.forget(next(iter(self._untrusted)))
             return
         oldest = next(iter(self._entries))
         others = (peer for peer, entry in self._entries.items() if not entry.is_from_host)
         self.forget(next(others, oldest))
 
     def _sort(self, endpoint_id: EndpointId, entry: _Entry) -> None:
-        self._strangers.pop(endpoint_id, None)
-        if entry.is_stranger:
-            self._strangers[endpoint_id] = None
+        self._untrusted.pop(endpoint_id, None)
+        if entry.is_untrusted:
+            self._untrusted[endpoint_id] = None
 
 
 def _is_dialable(host: HostPort) -> bool:

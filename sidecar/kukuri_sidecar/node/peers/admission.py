@@ -67,8 +67,8 @@ class PeerAdmission:
         connection = visitor.connection
         address = connection.address
         ticket = encode_ticket(EndpointAddr(connection.peer, (address,) if address else (), ()))
-        question = registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
-        async with aclosing(question) as answers:
+        request = registry.ask("admission", connection.peer, ticket=ticket, patience_s=ANSWER_S)
+        async with aclosing(request) as answers:
             async for answer in answers:
                 if isinstance(answer.failure, Refused):
                     _log.info("%s may not come in: %s", connection.peer.short(), answer.failure.message)

@@ -85,7 +85,7 @@ class EvictionPolicy:
         connected = {endpoint_id: peer for endpoint_id, peer in self._records.items() if peer.connections}
 
         def value(endpoint_id: EndpointId) -> tuple[bool, tuple[float, int, float, float]]:
-            return connected[endpoint_id].is_for_host, _worth(self._guest(endpoint_id))
+            return connected[endpoint_id].is_for_host, _worth(self._candidate(endpoint_id))
 
         surplus = max(0, len(connected) - config.max_peers)
         evictable = [peer for peer in connected if not self._reputation.opinions.of(peer).pinned]
@@ -119,13 +119,15 @@ class EvictionPolicy:
 
     def _displace(self, *, for_us: bool) -> bool:
         """Disconnect the least valuable evictable peer; return False if no peer may be evicted."""
-        guests = [self._guest(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections]
+        guests = [
+            self._candidate(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections
+        ]
         leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
         if leaving:
             self._expel(leaving)
         return leaving is not None
 
-    def _guest(self, endpoint_id: EndpointId) -> EvictionCandidate:
+    def _candidate(self, endpoint_id: EndpointId) -> EvictionCandidate:
         peer, standing = self._records[endpoint_id], self._reputation.of(endpoint_id)
         came_by_itself = all(connection.inbound for connection in peer.connections)
         return EvictionCandidate(

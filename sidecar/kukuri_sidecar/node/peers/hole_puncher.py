@@ -42,7 +42,7 @@ class HolePuncher:
         self._timer_queue = timer_queue
         self._punchings: dict[Connection, Punching] = {}
         # We have already asked for our observed address on these connections, and do not ask twice.
-        self._mirrors: dict[Connection, None] = {}
+        self._queried: dict[Connection, None] = {}
         # Key: a peer. Value: our public address as that peer sees it.
         self._seen: dict[EndpointId, SocketAddr] = {}
         self.configure(config)
@@ -58,7 +58,7 @@ class HolePuncher:
     def begin(self, connection: Connection) -> None:
         """Look for a direct path to a peer that we dialled through a relay."""
         if self.is_on and connection.path == "relay":
-            self._look_in_mirrors()
+            self._request_observed_address()
             punching = self._punchings.setdefault(connection, Punching())
             now = anyio.current_time()
             if not connection.is_iroh:
@@ -74,7 +74,7 @@ class HolePuncher:
 
     def end(self, connection: Connection) -> None:
         """Stop hole punching, because the connection has a direct path now or has closed."""
-        self._mirrors.pop(connection, None)
+        self._queried.pop(connection, None)
         if self._punchings.pop(connection, None):
             self._timer_queue.cancel((self, connection))
 
@@ -88,7 +88,7 @@ class HolePuncher:
     def network_changed(self) -> None:
         """Restart hole punching, because our addresses have changed."""
         self._seen.clear()
-        self._mirrors.clear()
+        self._queried.clear()
         self._begin_anew()
 
     def noted(self, connection: Connection, data: bytes) -> None:
@@ -100,7 +100,7 @@ class HolePuncher:
         except DecodeError:
             return
         if connection.path == "direct":
-            self._mirror(connection, message)
+            self._handle_observed_address(connection, message)
             return
         now = anyio.current_time()
         punching = self._punchings.setdefault(connection, Punching())
@@ -110,7 +110,7 @@ class HolePuncher:
             )
         elif punching.may_be_asked(now):
             if connection.inbound:
-                self._look_in_mirrors()
+                self._request_observed_address()
                 self._take(
                     connection, punching.asked(message.number, self._allowed(message.addresses, now), now)
                 )
@@ -155,20 +155,20 @@ class HolePuncher:
 
     # --- discovery of our public address ------------------------------------------------------------------
 
-    def _look_in_mirrors(self) -> None:
+    def _request_observed_address(self) -> None:
         """If our public address is unknown, request it from peers that have a public IP.
 
         Only sidecars reply; plain iroh nodes ignore the request.
         """
         if self._seen or any(map(_is_global, self.own_addresses())):
             return
-        others = (one for one in self.connections() if one not in self._mirrors)
+        others = (one for one in self.connections() if one not in self._queried)
         there = [one for one in others if one.address and _is_global(one.address)]
         for connection in there[:MAX_MIRRORS]:
-            self._mirrors[connection] = None
+            self._queried[connection] = None
             connection.send_note(encode_whereabouts(HolePunchMessage(NUDGE, is_answer=False)))
 
-    def _mirror(self, connection: Connection, message: HolePunchMessage) -> None:
+    def _handle_observed_address(self, connection: Connection, message: HolePunchMessage) -> None:
         if not message.is_answer:
             answer = HolePunchMessage(message.number, is_answer=True, seen=connection.address)
             connection.send_note(encode_whereabouts(answer))

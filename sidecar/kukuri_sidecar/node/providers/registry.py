@@ -59,7 +59,7 @@ class _Round:
 
 
 @dataclass(slots=True)
-class _Question:
+class _ProviderCall:
     asked: ProviderRequestEvent
     until: float
     round: _Round
@@ -77,7 +77,7 @@ class ProviderRegistry(Service):
         self.on_change: Signal[[]] = Signal()
         self.next_change = anyio.Event()
         self._providers: dict[str, _Provider] = {}
-        self._questions: dict[int, _Question] = {}
+        self._pending: dict[int, _ProviderCall] = {}
         self._last_id = 0
 
     def names(self, kind: ProviderKind) -> tuple[str, ...]:
@@ -86,10 +86,10 @@ class ProviderRegistry(Service):
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
-        answers = max((question.answers for question in self._questions.values()), default=0)
+        answers = max((call.answers for call in self._pending.values()), default=0)
         return {
             "providers": (len(self._providers), MAX_PROVIDERS),
-            "provider_requests": (len(self._questions), MAX_QUESTIONS),
+            "provider_requests": (len(self._pending), MAX_QUESTIONS),
             "provider_answers": (answers, MAX_ANSWERS),
         }
 
@@ -108,12 +108,12 @@ class ProviderRegistry(Service):
             )
         self._providers[name] = _Provider(frozenset(kinds), ask)
         owed = []
-        for question in self._of(name):
-            if question.asked.kind in kinds:
-                left_ms = round(1000 * (question.until - anyio.current_time()))
-                owed.append(replace(question.asked, timeout_ms=left_ms))
+        for call in self._of(name):
+            if call.asked.kind in kinds:
+                left_ms = round(1000 * (call.until - anyio.current_time()))
+                owed.append(replace(call.asked, timeout_ms=left_ms))
             else:
-                self._end(question, _nobody(name))
+                self._end(call, _nobody(name))
         self._has_changed()
         return tuple(owed) if is_successor else None
 
@@ -129,16 +129,16 @@ class ProviderRegistry(Service):
         This may be called from an event loop callback, outside any task.
         """
         for asked in owed:
-            question, provider = self._questions.get(asked.request_id), self._providers.get(asked.provider)
-            if question and provider and not provider.ask(asked):
-                self._end(question, _nobody(asked.provider))
+            call, provider = self._pending.get(asked.request_id), self._providers.get(asked.provider)
+            if call and provider and not provider.ask(asked):
+                self._end(call, _nobody(asked.provider))
 
     def unregister(self, name: str) -> bool:
         """Remove a provider and fail its pending requests; return whether it was registered."""
         if self._providers.pop(name, None) is None:
             return False
-        for question in self._of(name):
-            self._end(question, _nobody(name))
+        for call in self._of(name):
+            self._end(call, _nobody(name))
         self._has_changed()
         return True
 
@@ -160,25 +160,25 @@ class ProviderRegistry(Service):
             raise InvalidParams(
                 f"request_id: {request_id} was never asked", path="request_id", reason="never asked"
             )
-        question = self._questions.get(request_id)
-        if question is None:
+        call = self._pending.get(request_id)
+        if call is None:
             return False
-        asked = question.asked
+        asked = call.asked
         for index, hint in enumerate(items):
             if asked.kind == "resolve" and hint.endpoint_id.hex() != asked.endpoint_id:
                 raise _invalid(index, "endpoint_id", "another endpoint than the one asked for")
             if not all(map(is_ip_literal, hint.hosts)):
                 raise _invalid(index, "address", "an IP address is expected, no name")
-        if question.answers >= MAX_ANSWERS and not is_last:
+        if call.answers >= MAX_ANSWERS and not is_last:
             raise LimitReached(
                 f"{MAX_ANSWERS} answers to one question at most",
                 limit="provider_answers",
                 max=MAX_ANSWERS,
                 retry_at_ms=None,
             )
-        question.answers += 1
+        call.answers += 1
         self._take(
-            question, ProviderAnswer(asked.provider, tuple(items), is_last or failure is not None, failure)
+            call, ProviderAnswer(asked.provider, tuple(items), is_last or failure is not None, failure)
         )
         return True
 
@@ -198,7 +198,7 @@ class ProviderRegistry(Service):
         now = anyio.current_time()
         until = now + patience_s
         current = _Round()
-        questions = []
+        calls = []
         try:
             for name in self.names(kind):
                 self._last_id += 1
@@ -211,9 +211,9 @@ class ProviderRegistry(Service):
                     ticket=ticket,
                     timeout_ms=round(1000 * patience_s),
                 )
-                question = _Question(asked, until, current)
-                questions.append(question)
-                self._begin(question)
+                call = _ProviderCall(asked, until, current)
+                calls.append(call)
+                self._begin(call)
             while True:
                 while current.answers:
                     yield current.answers.popleft()
@@ -223,47 +223,45 @@ class ProviderRegistry(Service):
                 with anyio.CancelScope(deadline=whole_ms(until)):
                     await current.news.wait()
                 if anyio.current_time() >= until:
-                    for question in questions:
-                        self._end(
-                            question, DialTimeout(f"{question.asked.provider} does not answer", tried=[])
-                        )
+                    for call in calls:
+                        self._end(call, DialTimeout(f"{call.asked.provider} does not answer", tried=[]))
         finally:
-            for question in questions:
-                self._questions.pop(question.asked.request_id, None)
+            for call in calls:
+                self._pending.pop(call.asked.request_id, None)
 
     def _has_changed(self) -> None:
         self.on_change()
         self.next_change.set()
         self.next_change = anyio.Event()
 
-    def _begin(self, question: _Question) -> None:
-        request_id, name = question.asked.request_id, question.asked.provider
-        question.round.open += 1
-        self._questions[request_id] = question
-        if len(self._questions) > MAX_QUESTIONS:
+    def _begin(self, call: _ProviderCall) -> None:
+        request_id, name = call.asked.request_id, call.asked.provider
+        call.round.open += 1
+        self._pending[request_id] = call
+        if len(self._pending) > MAX_QUESTIONS:
             full = LimitReached(
                 f"{MAX_QUESTIONS} open questions at most",
                 limit="provider_requests",
                 max=MAX_QUESTIONS,
                 retry_at_ms=None,
             )
-            self._end(question, full)
-        elif not self._providers[name].ask(question.asked):
-            self._end(question, _nobody(name))
+            self._end(call, full)
+        elif not self._providers[name].ask(call.asked):
+            self._end(call, _nobody(name))
 
-    def _end(self, question: _Question, failure: SidecarError) -> None:
-        if question.asked.request_id in self._questions:
-            self._take(question, ProviderAnswer(question.asked.provider, failure=failure))
+    def _end(self, call: _ProviderCall, failure: SidecarError) -> None:
+        if call.asked.request_id in self._pending:
+            self._take(call, ProviderAnswer(call.asked.provider, failure=failure))
 
-    def _take(self, question: _Question, answer: ProviderAnswer) -> None:
+    def _take(self, call: _ProviderCall, answer: ProviderAnswer) -> None:
         if answer.is_last:
-            del self._questions[question.asked.request_id]
-            question.round.open -= 1
-        question.round.answers.append(answer)
-        question.round.news.set()
+            del self._pending[call.asked.request_id]
+            call.round.open -= 1
+        call.round.answers.append(answer)
+        call.round.news.set()
 
-    def _of(self, name: str) -> list[_Question]:
-        return [question for question in self._questions.values() if question.asked.provider == name]
+    def _of(self, name: str) -> list[_ProviderCall]:
+        return [call for call in self._pending.values() if call.asked.provider == name]
 
 
 def _invalid(index: int, segment: str, reason: str) -> InvalidPeer:

@@ -32,7 +32,7 @@ class HomeRelay(Service):
         self._changed = context.check_addresses
         self._urls = home_relays(context.config)
         self._news = anyio.Event()
-        self._is_asked = False  # True if relay selection must restart. ``choose_anew`` sets this flag.
+        self._must_reselect = False  # True if relay selection must restart. ``choose_anew`` sets this flag.
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
@@ -48,7 +48,7 @@ class HomeRelay(Service):
 
     def choose_anew(self) -> None:
         """Restart home relay selection, after the network or the configured relays have changed."""
-        self._is_asked = True
+        self._must_reselect = True
         self.tell()
 
     def tell(self) -> None:
@@ -79,7 +79,7 @@ class HomeRelay(Service):
         if self._urls == PUBLIC_RELAYS:
             await anyio.sleep(PUBLIC_DELAY_S)
         while True:
-            self._is_asked = False
+            self._must_reselect = False
             if self.url not in self._urls:
                 self._move(None)
             self._paths.kept = self._urls
@@ -87,13 +87,13 @@ class HomeRelay(Service):
                 self._paths.link(url)
             with anyio.move_on_after(PATIENCE_S):
                 await self._until(lambda: any(map(self._is_measured, self._urls)))
-            if not (self._is_asked or any(map(self._is_measured, self._urls))):
+            if not (self._must_reselect or any(map(self._is_measured, self._urls))):
                 self._move(None)  # No relay responded in time, so stop advertising the previous home relay.
                 await self._until(lambda: any(map(self._is_measured, self._urls)))
             with anyio.move_on_after(MEASURE_S):
                 await self._until(lambda: all(map(self._is_measured, self._urls)))
             measured = list(filter(self._is_measured, self._urls))
-            if measured and not self._is_asked:
+            if measured and not self._must_reselect:
                 home = min(measured, key=lambda url: self._paths.latency_s(url) or 0.0)
                 self._paths.kept = (home,)
                 self._move(home)
@@ -101,17 +101,17 @@ class HomeRelay(Service):
 
     async def _while_served(self, home: str) -> None:
         """Wait until the home relay has been down for ``PATIENCE_S`` or a new selection is requested."""
-        while not self._is_asked:
+        while not self._must_reselect:
             await self._until(lambda: not self._is_measured(home))
             with anyio.move_on_after(PATIENCE_S):
                 await self._until(lambda: self._is_measured(home))
-            if not self._is_asked and not self._is_measured(home):
+            if not self._must_reselect and not self._is_measured(home):
                 self._move(None)
                 return
 
     async def _until(self, is_true: Callable[[], bool]) -> None:
         """Wait until ``is_true()`` holds or a new relay selection is requested."""
-        while not (is_true() or self._is_asked):
+        while not (is_true() or self._must_reselect):
             await self._news.wait()
 
     def _move(self, url: str | None) -> None:

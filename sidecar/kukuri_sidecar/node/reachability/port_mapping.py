@@ -86,17 +86,17 @@ class PortMapping(Service):
         task_status.started()
         while True:
             self._news = anyio.Event()
-            way = self._way() if self.is_on else None
-            self._is_asking = way is not None
+            target = self._mapping_target() if self.is_on else None
+            self._is_asking = target is not None
             async with anyio.create_task_group() as life:
-                if way:
-                    life.start_soon(self._live, *way)
-                    life.start_soon(self._listen, *way[:2])
+                if target:
+                    life.start_soon(self._live, *target)
+                    life.start_soon(self._listen, *target[:2])
                 await self._news.wait()
                 life.cancel_scope.cancel()
             self._tell(None)
 
-    def _way(self) -> tuple[str, str, int] | None:
+    def _mapping_target(self) -> tuple[str, str, int] | None:
         """Return (gateway IP, our LAN IP, UDP port to map); None if there is nothing to map."""
         ports = {address.host: address.port for address in self._endpoint.bound if not address.is_ipv6}
         if all(ipaddress.ip_address(host).is_loopback for host in ports):

@@ -37,14 +37,14 @@ class UdpMonitor(Service):
         self._local = local
         self._discovery = discovery
         self._tallies = discovery.tallies
-        self._verdict: UdpBlockDetector | None = None  # The detector is created by the first call of look().
+        self._detector: UdpBlockDetector | None = None  # The detector is created by the first call of look().
         self._was_blocked = False  # Set when UDP becomes blocked, and cleared when UDP works again.
         self._wants_answer = anyio.Event()
 
     @property
     def udp(self) -> Udp:
         """The detector's latest verdict on UDP: working, blocked or unknown."""
-        return self._verdict.udp if self._verdict else Udp.UNKNOWN
+        return self._detector.udp if self._detector else Udp.UNKNOWN
 
     @property
     def is_blocked(self) -> bool:
@@ -54,15 +54,15 @@ class UdpMonitor(Service):
     @property
     def is_local(self) -> bool:
         """Whether UDP is blocked by this machine (its firewall, say) rather than by the network."""
-        return self._verdict is not None and self._verdict.is_local
+        return self._detector is not None and self._detector.is_local
 
     def network_changed(self, change: NetworkChange) -> None:
         """Forget whether UDP is blocked when this machine moves to another network."""
         if NetworkChange.MOVED not in change:
             return
         self._was_blocked = False
-        if self._verdict:
-            self._verdict.restart(anyio.current_time())
+        if self._detector:
+            self._detector.restart(anyio.current_time())
 
     def explain(self, error: SidecarError) -> SidecarError:
         """Turn a dial timeout into UdpBlocked if UDP is blocked and no relay was tried.
@@ -76,22 +76,22 @@ class UdpMonitor(Service):
     def look(self, now: float | None = None) -> None:
         """Re-evaluate whether UDP is blocked, start any probes needed, and notify the node of a change."""
         now = anyio.current_time() if now is None else now
-        verdict = self._verdict = self._verdict or UdpBlockDetector(now)
-        before = verdict.udp
-        wish = verdict.observe(self._seen(verdict, now), now)
+        detector = self._detector = self._detector or UdpBlockDetector(now)
+        before = detector.udp
+        wish = detector.observe(self._seen(detector, now), now)
         if Wish.ASK_HOSTS in wish:
             self._dht.look_around()
         if Wish.ASK_SERVER in wish:
             self._wants_answer.set()
-        if verdict.is_in_doubt:
+        if detector.is_in_doubt:
             self._context.timer_queue.set(self, now + LOOK_S, self.look)
-        if verdict.udp is before:
+        if detector.udp is before:
             return
         self._local.is_udp_blocked = self.is_blocked
         self._local.check()
-        if verdict.udp is Udp.BLOCKED:
+        if detector.udp is Udp.BLOCKED:
             self._was_blocked = True
-        elif verdict.udp is Udp.WORKS and self._was_blocked:
+        elif detector.udp is Udp.WORKS and self._was_blocked:
             self._was_blocked = False
             self._context.network_changed(NetworkChange.UDP_RETURNED)
 
@@ -112,13 +112,13 @@ class UdpMonitor(Service):
                         break
             self.look()
 
-    def _seen(self, verdict: UdpBlockDetector, now: float) -> Seen:
+    def _seen(self, detector: UdpBlockDetector, now: float) -> Seen:
         udp, answers = self._endpoint.udp_counters, [self._tallies["pkarr"].ok_at, self._relays.heard_at]
         return Seen(
             sent=udp.sent,
             received=udp.received,
             denied=udp.send_denied,
-            silent_hosts=len(self._silent_hosts(now)) if verdict.is_in_doubt else 0,
+            silent_hosts=len(self._silent_hosts(now)) if detector.is_in_doubt else 0,
             tcp_answered_at=max((at for at in answers if at is not None), default=None),
         )
 

@@ -68,7 +68,7 @@ class PkarrRelay:
             "cache-control": f"public, max-age={_max_age_s(packet)}",
             "last-modified": encode_http_date(packet.timestamp_us // 1_000_000),
         }
-        if _has_it(packet, request.headers.get("if-modified-since")):
+        if _is_unmodified(packet, request.headers.get("if-modified-since")):
             return HttpReply(HTTPStatus.NOT_MODIFIED, headers=headers)
         return HttpReply(HTTPStatus.OK, packet.to_relay_payload(), headers)
 
@@ -100,7 +100,7 @@ def _max_age_s(packet: SignedPacket) -> int:
     return min([*ttls, MOST_MAX_AGE_S]) if ttls else DEFAULT_MAX_AGE_S
 
 
-def _has_it(packet: SignedPacket, since: str | None) -> bool:
+def _is_unmodified(packet: SignedPacket, since: str | None) -> bool:
     """Return whether ``packet`` is no newer than ``since``, the client's If-Modified-Since date.
 
     HTTP dates have one-second resolution. A packet signed a fraction of a second after ``since`` counts as

@@ -43,9 +43,9 @@ class PacketStore:
 
     def get(self, key: EndpointId) -> SignedPacket | None:
         """Return the packet stored under ``key``, or None if it is missing or has expired."""
-        question = "SELECT signature, timestamp_us, dns FROM packets WHERE key = ? AND put_ms > ?"
+        query = "SELECT signature, timestamp_us, dns FROM packets WHERE key = ? AND put_ms > ?"
         with self._lock:
-            row = self._db.execute(question, (key, self._wall_ms() - KEPT_MS)).fetchone()
+            row = self._db.execute(query, (key, self._wall_ms() - KEPT_MS)).fetchone()
         return SignedPacket(key, *row) if row else None
 
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
