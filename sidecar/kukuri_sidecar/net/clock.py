@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from math import ceil, inf, isfinite
 
-# ``Instants`` keeps its offset between the monotonic and the wall clock until they drift by more than this.
+# The cached offset between the monotonic and the wall clock is refreshed when it is off by more than this.
 MAX_DRIFT_MS = 100.0
 
 WallMs = Callable[[], int]
@@ -19,7 +19,7 @@ def wall_ms() -> int:
 
 
 def whole_ms(moment: float) -> float:
-    """Round a time of the monotonic clock up to a whole millisecond, for ``CancelScope``.
+    """Round a monotonic time up to a whole millisecond, for use as a timer deadline.
 
     uvloop's clock counts whole milliseconds, so a finer deadline fires up to half a millisecond early. anyio
     then busy-waits until the deadline, which costs 0.65 ms of CPU time per timer.

@@ -24,7 +24,10 @@ class ConnectionUser(Protocol):
         """Receive stream data in order; call ``connection.consume`` to return its flow control credit."""
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Handle a reset of the peer's sending side. Discard unread data: its credit is already returned."""
+        """Handle the peer's RESET_STREAM.
+
+        Discard any unread data. Its flow control credit has already been returned to the peer.
+        """
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
         """Handle STOP_SENDING of the peer; further sends on the stream are dropped."""
@@ -40,13 +43,13 @@ class Driver(Protocol):
     """What a connection needs from its endpoint."""
 
     def wake(self) -> None:
-        """Transmit at the end of this event loop iteration."""
+        """Schedule pending packets to be sent at the end of this event loop iteration."""
 
     def usable(self, addresses: Iterable[SocketAddr]) -> list[SocketAddr]:
         """Return the addresses that can be reached, without duplicates."""
 
     def relay_url(self, address: tuple[str, int]) -> str | None:
-        """Return the URL of the relay that a placeholder address stands for, or None for a real address."""
+        """Return the relay's URL if ``address`` is the virtual address of a relayed peer, else None."""
 
 
 class Connection:
@@ -86,12 +89,12 @@ class Connection:
 
     @property
     def is_iroh(self) -> bool:
-        """Return whether the peer's transport parameters are those of a plain iroh node."""
+        """Whether the peer runs the Rust iroh library, judging by its QUIC transport parameters."""
         return self._core.is_iroh
 
     @property
     def announced(self) -> tuple[SocketAddr, ...]:
-        """The unverified addresses that the peer has advertised, if it is an iroh node that we dialled."""
+        """The unverified addresses that the peer has advertised. Empty unless we dialled a Rust iroh node."""
         return self._core.announced
 
     @property
@@ -127,19 +130,19 @@ class Connection:
 
     @property
     def is_closed(self) -> bool:
-        """Return whether nothing can be sent any more; the user's ``closed`` was called or is about to be."""
+        """Whether the connection is closed. The ``closed`` callback may not have run yet."""
         return self._core.is_closed
 
     def open_uni(self) -> int:
-        """Open a unidirectional stream and return its id; LimitReached when the peer allows no more."""
+        """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""
         return self._core.open_uni()
 
     def send(self, stream_id: int, data: bytes, *, end: bool = False) -> None:
         """Queue data, which is sent at the end of this event loop iteration.
 
-        If the stream or connection has ended, the data is dropped and the drop is counted. Raises
-        LimitReached above ``limits.max_stream_backlog_bytes``, so callers should watch ``backlog`` and stop
-        well below that.
+        Data for a closed stream or connection is counted and dropped. Raises LimitReached if the backlog
+        would exceed ``limits.max_stream_backlog_bytes``. Callers should watch ``backlog`` and stop well below
+        that limit.
         """
         self._core.send(stream_id, data, is_end=end)
         self._endpoint.wake()
@@ -158,7 +161,7 @@ class Connection:
         return self._core.answer_delay_s
 
     def acknowledge_late(self) -> None:
-        """Delay ACKs of single packets so that they can travel with data; the peer has to do the same.
+        """Increase our ACK delay, so that more ACKs are piggybacked on data. The peer must do the same.
 
         This halves the number of packets when traffic is light, at the cost of slower retransmission after a
         loss.
@@ -185,7 +188,7 @@ class Connection:
         self._endpoint.wake()
 
     def try_addresses(self, addresses: Iterable[SocketAddr], *, is_mutual: bool = False) -> None:
-        """Probe the addresses and, if we are the client, migrate to the first at which the peer answers.
+        """Probe new paths to the peer. The client side migrates to the first address that responds.
 
         Set ``is_mutual`` for hole punching, where both sides probe at once. The server side then also sends
         pings, to open its NAT.
@@ -197,7 +200,10 @@ class Connection:
             self._endpoint.wake()
 
     def probe(self, addresses: Iterable[SocketAddr], *, own: Sequence[SocketAddr] = ()) -> None:
-        """Probe the ``addresses`` of an iroh node that we dialled, and ask it to probe ours, ``own``."""
+        """Start hole punching with an iroh node that we dialled.
+
+        We probe the peer's ``addresses`` and ask the peer to probe our addresses (``own``).
+        """
         if not self.is_closed:
             self._core.probe(self._endpoint.usable(addresses), anyio.current_time(), own=own)
             self._endpoint.wake()
@@ -207,14 +213,14 @@ class Connection:
         self._core.stop_probing()
 
     def send_note(self, data: bytes) -> None:
-        """Send a short, unreliable QUIC DATAGRAM frame; a plain iroh node never reads it."""
+        """Send ``data`` in an unreliable QUIC DATAGRAM frame. Keep it short. Rust iroh nodes ignore it."""
         self._core.send_note(data)
         self._endpoint.wake()
 
     def close(self, code: int = 0, reason: str = "") -> None:
         """Close the connection; unsent data is lost.
 
-        The user's ``closed`` is called at the end of this event loop iteration.
+        The ``closed`` callback runs at the end of this event loop iteration.
         """
         self._core.close(code, reason)
         self._endpoint.wake()
@@ -225,7 +231,7 @@ class Connection:
 
 
 class _Nobody:
-    """Placeholder for the user of a connection that has none."""
+    """A no-op event handler for connections that have no handler attached."""
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
         connection.consume(stream_id, len(data))

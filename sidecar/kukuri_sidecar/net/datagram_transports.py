@@ -102,7 +102,7 @@ class DatagramTransports:
         return waiting
 
     def in_words(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
-        """Return a dial error that names relay URLs instead of our internal placeholder addresses."""
+        """Rewrite a dial error for the user, replacing the virtual addresses of relays with their URLs."""
         relays, tried = self.relays, list(tried)
         if relays is None or not any(map(is_relayed, tried)):
             return error
@@ -116,6 +116,6 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        # This line runs only when ``replace`` cancels ``scope``. At shutdown the whole task is cancelled,
-        # which leaves the socket open so that the endpoint can still send its CONNECTION_CLOSE frames.
+        # Close the socket only if it was replaced, which cancels ``scope``. A shutdown cancels the whole task
+        # and skips this line, because the endpoint still needs the socket to send CONNECTION_CLOSE.
         udp.close()

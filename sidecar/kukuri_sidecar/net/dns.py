@@ -52,10 +52,11 @@ async def look_up_txt(
     tally: Tally,
     fallback: Sequence[Address] = (),
 ) -> DnsMessage | None:
-    """Return the first answer with TXT records; None when every server says that there are none.
+    """Query ``servers`` and return the first response that has TXT records.
 
-    ``timeout_s`` applies to each query. ``fallback`` is asked only if all ``servers`` have failed. Raises
-    DnsFailure when a server did not answer and none had records.
+    Returns None if all servers report that no records exist. Raises DnsFailure if no records were found and
+    any server failed. The ``fallback`` servers are queried only if all ``servers`` fail. ``timeout_s``
+    applies to each query.
     """
     look_up = await _LookUp(name, TYPE_TXT, servers, timeout_s, rng, tally).run()
     if fallback and not look_up.is_answered:
@@ -93,13 +94,16 @@ class _LookUp:
         self._has_udp = False
         self.is_answered = False  # True once any server has answered, even with "no such record"
         self.found: DnsMessage | None = None
-        # Maps the IP address of each server whose last query failed to the reason.
+        # Key: a server's IP address. Value: why the last query to that server failed.
         self.failures: dict[str, str] = {}
         # These servers gave a definitive negative answer and are not queried again.
         self._final: set[Address] = set()
 
     async def run(self, *, until_first: bool = False) -> _LookUp:
-        """Run the lookup and return ``self``. With ``until_first``, a negative answer also ends it."""
+        """Run the lookup and return ``self``.
+
+        If ``until_first`` is set, stop at the first response, even if it says that no records exist.
+        """
         async with anyio.create_task_group() as tasks:
             for index, start_s in enumerate(STARTS_S):
                 tasks.start_soon(self._ask, index, start_s, tasks.cancel_scope, until_first)
@@ -108,7 +112,7 @@ class _LookUp:
     async def _ask(
         self, index: int, start_s: float, everything: anyio.CancelScope, until_first: bool
     ) -> None:
-        """Query one server after ``start_s``; if that settles the lookup, cancel the other queries."""
+        """Wait ``start_s``, then query one server. Cancel the other queries if the result is final."""
         await anyio.sleep(start_s * (1 + JITTER * (2 * self._rng.random() - 1)))
         server = self._servers[index % len(self._servers)]
         if server in self._final:

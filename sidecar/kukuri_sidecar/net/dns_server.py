@@ -24,7 +24,7 @@ PORT_ATTEMPTS = 16
 _LENGTH_BYTES = 2  # over TCP, each DNS message has a length prefix (RFC 1035 section 4.2.2)
 
 Answer = Callable[[bytes, str, bool], Awaitable[bytes | None]]
-"""Query handler: takes (query, client IP address, arrived over UDP); returns the reply, or None for none."""
+"""A query handler: ``handler(query, client_ip, is_udp)``. Returns the reply, or None for no reply."""
 
 
 class DnsServer:
@@ -39,7 +39,10 @@ class DnsServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Bind and return the address; call ``run`` next. Raises OSError if it is in use or not local."""
+        """Bind the sockets and return their address. Call ``run`` next.
+
+        Raises OSError if the address is in use or is not local.
+        """
         for attempts_left in reversed(range(PORT_ATTEMPTS)):
             self._udp = UdpSocket(self._bind, UdpCounters())
             host, port = self._udp.address

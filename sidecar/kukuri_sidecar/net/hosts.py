@@ -23,7 +23,8 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
 RESOLVE_TIMEOUT_S = 3.0  # same as the default of the configuration field dns.timeout_ms
 MAX_ADDRESSES_PER_NAME = 8
-# The system lookup plus this fallback lookup must fit into the HTTP client's 5 s connect timeout.
+# Timeout for the fallback DNS servers. Added to ``RESOLVE_TIMEOUT_S``, it must stay below the HTTP client's 5
+# s connect timeout.
 FALLBACK_TIMEOUT_S = 1.5
 PRIVATE_SUFFIXES = (
     ".local",

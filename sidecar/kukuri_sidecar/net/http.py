@@ -29,10 +29,11 @@ if TYPE_CHECKING:
 # Default limit on a response body: about four times the largest packet that a pkarr relay returns.
 MAX_BODY_BYTES = 4_096
 MAX_CONNECTIONS = 8  # size of the connection pool for each server
-# Idle connections outlast iroh's 5-minute republish interval, so the next publish can reuse them.
+# Idle connections stay open this long. That exceeds iroh's 5-minute interval between pkarr publishes, so each
+# publish can reuse the connection.
 KEEP_ALIVE_S = 360.0
-# A GET on a reused connection is retried on a new connection after this long without a response, because a
-# NAT may have silently dropped the idle connection.
+# Timeout for a GET on a reused connection, which a NAT may have silently dropped. After the timeout, the
+# request is retried on a new connection.
 REUSE_PATIENCE_S = 2.0
 CONNECT_TIMEOUT_S = 5.0
 
@@ -120,7 +121,7 @@ class HttpClient:
 def open_pool(
     backend: httpcore.AsyncNetworkBackend, context: ssl.SSLContext | None, proxy_url: str | None
 ) -> httpcore.AsyncConnectionPool:
-    """Create a connection pool from the results of ``load_client``, using ``proxy_url`` if it is set."""
+    """Create an HTTP connection pool, which connects through ``proxy_url`` if that is set."""
     import httpcore
 
     proxy = None

@@ -49,9 +49,9 @@ class HttpReply:
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
     take_over: TakeOver | None = None
-    """Handler of the upgraded connection after status 101; gets the stream and any bytes already buffered.
+    """The handler that takes over the connection after a 101 (Switching Protocols) response.
 
-    The server closes the stream when the handler returns.
+    It receives the stream and any buffered bytes. The server closes the stream when the handler returns.
     """
 
 
@@ -77,7 +77,10 @@ class HttpServer:
         self._connections = 0
 
     async def bind(self) -> SocketAddr:
-        """Bind and return the address; call ``run`` next. Raises OSError if it is in use or not local."""
+        """Bind the listening socket and return its address. Call ``run`` next.
+
+        Raises OSError if the address is in use or is not local.
+        """
         self._listener = await anyio.create_tcp_listener(
             local_host=self._bind.host, local_port=self._bind.port
         )

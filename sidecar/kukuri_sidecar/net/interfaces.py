@@ -16,9 +16,9 @@ Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A network interface and its unicast addresses with their networks.
+    """A network interface with its unicast addresses and their subnets.
 
-    Its name is the one that users know: ``eth0``, ``Wi-Fi``.
+    ``name`` is the user-visible name, such as ``eth0`` or ``Wi-Fi``.
     """
 
     name: str
@@ -54,11 +54,11 @@ def links() -> tuple[Link, ...]:
 
 
 def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
-    """Return the unicast addresses that peers can dial, IPv4 first, without loopback and link-local ones.
+    """Return the local unicast addresses that peers can dial, IPv4 first.
 
-    If that leaves nothing, link-local IPv4 addresses are returned, as in iroh: two directly cabled machines
-    have no other address. An IPv6 address that reveals the MAC address is left out if we have an address in
-    the same /64 that does not.
+    Loopback and link-local addresses are excluded. As in iroh, link-local IPv4 addresses are the fallback if
+    nothing else remains, as on two directly cabled machines. For privacy, a MAC-derived IPv6 address is
+    excluded if we have an address of another kind in the same /64.
     """
     ips = {address.ip for link in links for address in link.addresses}
     ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}
@@ -69,7 +69,7 @@ def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
 
 
 def _shows_hardware(ip: bytes) -> bool:
-    """Return whether the second half of an IPv6 address is made of a MAC address (RFC 4291 appendix A)."""
+    """Return whether an IPv6 address embeds a MAC address (modified EUI-64, RFC 4291 appendix A)."""
     return ip[11:13] == b"\xff\xfe"
 
 

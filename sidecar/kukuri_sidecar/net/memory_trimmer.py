@@ -12,7 +12,8 @@ from kukuri_sidecar.net.process import rss_bytes
 SPARE_BYTES = 4 << 20  # memory is released once usage exceeds its lowest observed value by this much
 # Interval between checks of memory usage, short enough to release memory within a minute of a peak.
 LOOK_S = 15.0
-MAX_PAUSE_S = 960.0  # maximum backoff between garbage collections that free almost nothing
+# Garbage collections become less frequent while they free little memory. This is the longest interval.
+MAX_PAUSE_S = 960.0
 
 
 class MemoryTrimmer:
@@ -44,8 +45,8 @@ class MemoryTrimmer:
             return
         if used > self._least + SPARE_BYTES:
             if used > self._left + SPARE_BYTES:
-                # Usage has grown since the last trim, so only trim now and defer the slower garbage
-                # collection to the next check.
+                # Memory usage is still growing. Trim the heap now, but postpone the slow garbage collection
+                # until the next check.
                 self._search_at = now + LOOK_S
             is_thorough = now >= self._search_at
             self._release(is_thorough)

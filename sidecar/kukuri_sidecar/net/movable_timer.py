@@ -8,8 +8,8 @@ from math import inf
 
 import anyio
 
-# The timer is not rescheduled if its deadline is postponed by at most this much. That saves work, because
-# almost every packet postpones the deadline slightly.
+# Almost every packet postpones the QUIC deadline slightly. To save work, the timer ignores postponements of
+# up to this many seconds.
 SLACK_S = 0.02
 
 
@@ -25,10 +25,10 @@ class MovableTimer:
         self._book: Callable[[float], None] | None = None
 
     async def serve(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
-        """Call ``ring(now)`` at the time that ``due`` returns, or a little later, until cancelled.
+        """Run the timer until cancelled.
 
-        ``due`` is called before each wait. Other tasks get to run between two calls of ``ring``, even if the
-        next deadline has already passed.
+        Each round gets the next deadline from ``due()``, waits for it, and calls ``ring(now)``. Other tasks
+        can run between rounds, even if the deadline has already passed.
         """
         try:
             loop = asyncio.get_running_loop()
@@ -40,7 +40,7 @@ class MovableTimer:
     def move(self, at: float) -> None:
         """Move the deadline to ``at``.
 
-        If ``at`` is at most ``SLACK_S`` after the current deadline, the timer still fires at the current one.
+        A postponement of at most ``SLACK_S`` is ignored, so the timer may fire that much too early.
         """
         if not self.at <= at <= self.at + SLACK_S and self._book is not None:
             self.at = at

@@ -28,7 +28,8 @@ MAX_LINKS = 16
 MAX_MESSAGE_BYTES = 9_000  # the largest mDNS packet (RFC 6762 section 17)
 BATCH = 64
 
-# Linux socket options (linux/in.h, in6.h): when off, a socket receives only the groups that it joined itself.
+# Linux socket options (linux/in.h, in6.h). Turning them off stops a socket from receiving the multicast
+# groups that other sockets joined.
 _IP_MULTICAST_ALL, _IPV6_MULTICAST_ALL = 49, 29
 _is_linux = sys.platform == "linux"
 _binds_group = _is_linux
@@ -115,18 +116,18 @@ class GroupSocket:
 
 
 class Multicast:
-    """Manages the mDNS sockets of a set of network interfaces, which is chosen with ``follow``."""
+    """Manages the mDNS sockets of several network interfaces. Call ``follow`` to select the interfaces."""
 
     def __init__(self, received: Callable[[bytes, str], None]) -> None:
         """``received(data, sender IP)`` is called for each mDNS datagram, including those that we sent."""
         self._received = received
         self._tasks: TaskGroup | None = None
         self._sockets: list[GroupSocket] = []
-        # Why the latest ``follow`` call failed to open a socket; None if it opened all of them.
+        # The error from opening a socket during the last interface update; None if all sockets opened.
         self.last_error: OSError | None = None
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Listen until cancelled. The sockets can still send afterwards, until ``close``."""
+        """Receive mDNS datagrams until cancelled. The sockets stay open for sending until ``close``."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             task_status.started()

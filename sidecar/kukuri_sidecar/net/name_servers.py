@@ -1,4 +1,4 @@
-"""The system's DNS servers, read again for each lookup: a laptop changes them with every network.
+"""Reads the system's DNS servers. They are not cached, because they change when a laptop changes networks.
 
 dnspython could read them too, but loading its resolver costs 80 ms and 6.6 MiB.
 """

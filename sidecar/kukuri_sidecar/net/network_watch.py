@@ -18,7 +18,8 @@ from kukuri_sidecar.net.gateway import find_gateway
 
 # Debounce delay: a network switch causes a burst of address and route changes, which is reported once.
 SETTLE_S = 0.25
-# Polling interval for detecting a suspend and, without rtnetlink, address and gateway changes.
+# We check at this interval whether the machine was suspended. Without rtnetlink, we also poll the addresses
+# and the gateway.
 TICK_S = 5.0
 SLEPT_S = 10.0  # a timer that fires this late means that the machine was suspended, not just busy
 
@@ -58,7 +59,7 @@ async def watch(changed: Callable[[SystemChange], None], wall_ms: WallMs) -> Non
 
 
 async def _tick(changed: Callable[[SystemChange], None], wall_ms: WallMs, *, looks: bool) -> None:
-    """Detect a suspend: the wall clock advanced by much more than we slept.
+    """Sleep in a loop, and report a system suspend if the wall clock jumps far ahead during a sleep.
 
     If ``looks`` is true, also poll for network changes, as a substitute for rtnetlink.
     """
@@ -117,10 +118,11 @@ def _open_netlink() -> socket.socket | None:
 
 
 class DefaultRoutes:
-    """Tracks the default routes from rtnetlink messages. The initial route dump is not a change."""
+    """Detects changes of the default routes in rtnetlink messages. The initial dump sets the baseline."""
 
     def __init__(self) -> None:
-        self._gateways: dict[tuple[int, ...], bytes] = {}  # (family, interface, metric) -> gateway
+        # Key: a default route's (address family, interface index, metric). Value: its gateway address.
+        self._gateways: dict[tuple[int, ...], bytes] = {}
         self._is_complete = False
 
     def read(self, data: bytes) -> set[SystemChange]:

@@ -20,12 +20,12 @@ def is_proxy_url(text: str) -> bool:
 
 
 def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> str | None:
-    """Return the proxy's URL, None for a direct connection.
+    """Return the proxy URL to use for ``url``, or None to connect directly.
 
-    ``configured``, if set, is used for every URL. Otherwise the proxy comes from ``https_proxy``,
-    ``http_proxy`` or ``all_proxy`` (also in upper case), except for loopback hosts and hosts in ``no_proxy``.
-    The result is None if that proxy's scheme is unsupported, or if ``url``, which may come from a peer, is
-    invalid.
+    A ``configured`` proxy always wins. Otherwise the proxy comes from ``https_proxy``, ``http_proxy`` or
+    ``all_proxy`` (also in upper case). These variables do not apply to loopback hosts or to hosts in
+    ``no_proxy``. They are also ignored if the proxy's scheme is unsupported or ``url`` is invalid; ``url``
+    may come from a peer.
     """
     if configured is not None:
         return configured

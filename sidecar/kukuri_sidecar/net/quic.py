@@ -71,8 +71,8 @@ __all__ = [
 ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104 - peers must be able to reach us on every interface
 
 
-# A timer that fires this late means that our process stalled. We then read the sockets before handling
-# timeouts, so that peers whose packets are waiting there are not declared dead.
+# If a timer fires this late, our process has stalled. We then read the sockets before handling timeouts,
+# because unread packets may show that a peer is still alive.
 STALL_S = 0.2
 
 
@@ -196,7 +196,7 @@ class QuicEndpoint:
                 task_status.started()
         finally:
             self._shut_down(0, "shutting down")
-            # Close the current sockets; ``move`` may have replaced the ones bound above.
+            # Close the sockets now in use, which differ from the initial sockets after a rebind.
             self._carriers.sockets.close()
 
     def configure(self, limits: QuicLimits) -> None:
@@ -207,8 +207,8 @@ class QuicEndpoint:
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
         """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.
 
-        Pass the result to ``move`` to switch to the sockets, or to ``release`` to discard them. With
-        ``anew``, an address with port 0 gets a new socket instead of reusing the current socket.
+        Pass the result to ``move`` to start using the sockets, or to ``release`` to discard them. By default,
+        a request for port 0 reuses a matching current socket. Set ``anew`` to force a new socket.
         """
         return UdpSockets(v4, v6, self._running(), anew=anew)
 
@@ -296,7 +296,7 @@ class QuicEndpoint:
         return [address for address in dict.fromkeys(addresses) if self._carriers.reaches(address)]
 
     def relay_address(self, endpoint_id: EndpointId, url: str) -> SocketAddr | None:
-        """Return a placeholder address with which ``dial`` reaches the peer through the relay at ``url``.
+        """Return a virtual address for dialling the peer through the relay at ``url``.
 
         Connects to the relay if needed. Returns None if relays are disabled or a relay limit is reached.
         """
@@ -304,12 +304,12 @@ class QuicEndpoint:
         return relays.address(url, endpoint_id) if relays else None
 
     def relay_url(self, address: tuple[str, int]) -> str | None:
-        """Return the URL of the relay behind a placeholder address; None for any other address."""
+        """Return the relay's URL if ``address`` is the virtual address of a relayed peer, else None."""
         relays = self._carriers.relays
         return relays.url_of(address) if relays else None
 
     def is_answered(self, endpoint_id: EndpointId) -> bool:
-        """Return whether any address has answered a dial of ``endpoint_id`` that is in progress."""
+        """Return whether a pending dial to ``endpoint_id`` has received any response yet."""
         return any(core.peer == endpoint_id and core.is_answered for core in self._dials)
 
     def ping_all(self) -> None:
@@ -325,7 +325,7 @@ class QuicEndpoint:
             self._carriers.sockets.send(datagrams)
 
     def relayed(self, batch: list[Datagram]) -> None:
-        """Process datagrams received from relays, each paired with its sender's placeholder address."""
+        """Process datagrams received from relays. Each source address is the sender's virtual address."""
         now = anyio.current_time()
         self._core.receive(batch, now)
         self._pump(now)
@@ -353,7 +353,7 @@ class QuicEndpoint:
         return self._carriers.running()
 
     def wake(self) -> None:
-        """Schedule a transmit for the end of this event loop iteration, unless one is coming anyway."""
+        """Schedule a flush for the end of this event loop iteration, unless a flush is already pending."""
         if not self._is_pumping and not self._beat.is_on:
             self._work.set()
 
@@ -472,7 +472,7 @@ class QuicEndpoint:
             core.close(code, reason)
         self._pump(anyio.current_time())
         for dial in dials.values():
-            dial.done.set()  # Waking ``dial`` without a result or an error makes it raise ShuttingDown.
+            dial.done.set()  # The waiting ``dial`` call finds no result and raises ShuttingDown.
 
 
 def _feasible(limits: QuicLimits) -> QuicLimits:

@@ -1,4 +1,4 @@
-"""Connection to one relay by iroh's relay protocol, re-established as long as the relay is needed."""
+"""Client connection to one iroh relay server. It reconnects automatically while the relay is needed."""
 
 from __future__ import annotations
 
@@ -29,10 +29,12 @@ from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_frames import MAX_FRAME_BYTES, SUBPROTOCOL_V2, SUBPROTOCOL_V3, encode_datagram
 from kukuri_sidecar.wire.relay_url import canonical_relay_url, relay_key
 
-# Send queue length in datagrams, as in iroh's relay client. QUIC retransmits what an overflow drops.
+# Capacity of the send queue in datagrams, as in iroh's relay client. Excess datagrams are dropped, and QUIC
+# retransmits their data.
 MAX_WAITING = 512
 MAX_AGE_S = 3.0  # datagrams queued for longer than this are dropped as stale, as in iroh-relay
-# Minimum interval between reconnects triggered by dials, so that peers cannot make us flood a relay.
+# Dialling a peer skips the relay's reconnect backoff. Such reconnects are at least this far apart, so that
+# peers cannot make us flood a relay.
 LEAST_PAUSE_S = 1.0
 CONNECT_S = 10.0  # connect timeout, the same as in iroh-relay's client
 
@@ -210,4 +212,4 @@ class RelayLink:
                 try:
                     await websocket.send(frames)
                 except WebSocketEnded:
-                    return  # ``_read`` sees the same error and ends the connection
+                    return  # the reader task gets the same error and closes the connection

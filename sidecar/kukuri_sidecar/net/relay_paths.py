@@ -1,8 +1,10 @@
 """Gives each (relay, peer) pair a virtual IPv6 address, so that QUIC can treat a relay like a UDP path.
 
-The addresses use iroh's unique local (ULA) prefix and never reach a socket. Each is derived from the relay's
-URL and the peer's id, so the same pair always gets the same address. Different spellings of a relay's URL
-share one connection, because a relay delivers only to the newest connection of an endpoint id.
+The addresses use iroh's unique local (ULA) prefix and never reach a socket. Each address is derived from the
+relay's URL and the peer's id, so it is stable.
+
+Equivalent URLs of a relay share one connection. Two connections would not work, because a relay delivers only
+to a client's newest connection.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB wit
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
 # Size of the LRU table of virtual addresses. An evicted entry is recreated by the peer's next datagram.
 MAX_PATHS = 4_096
-# A relay that is not in ``RelayPaths.kept`` is disconnected after this long without datagrams, as in iroh.
+# A relay connection closes after this long without datagrams, as in iroh. Pinned relays stay connected.
 IDLE_S = 60.0
 
 _log = logging.getLogger(__name__)
@@ -46,7 +48,7 @@ def is_relayed(address: Address) -> bool:
 
 
 class RelayPaths:
-    """The connections to all relays in use. ``run`` must be running before anything else is called."""
+    """Manages our connections to relay servers. Start ``run`` before calling any other method."""
 
     def __init__(
         self,
@@ -60,10 +62,10 @@ class RelayPaths:
     ) -> None:
         """``receive`` is called with incoming datagrams, each paired with its sender's virtual address.
 
-        ``changed`` is called when the state of a relay has changed.
+        ``changed`` is called when a relay connects, disconnects or has a new round-trip time.
         """
         self.is_on = True  # when False, no relay connection is opened
-        self.kept: Sequence[str] = ()  # URLs of the relays that stay connected even when idle
+        self.kept: Sequence[str] = ()  # URLs of the pinned relays, which stay connected even when idle
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
         self._secret = secret
         self._rng = rng
@@ -71,7 +73,7 @@ class RelayPaths:
         self._proxy_for = proxy_for
         self._token_for = token_for
         self._changed = changed
-        # Relay connections, keyed by canonical URL (``relay_key``). ``_lives`` has the same keys.
+        # The relay connections and the cancel scopes of their tasks, both keyed by canonical relay URL.
         self._links: dict[str, RelayLink] = {}
         self._lives: dict[str, anyio.CancelScope] = {}
         self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
@@ -117,13 +119,13 @@ class RelayPaths:
         return link
 
     def leave_all(self) -> None:
-        """Close every connection, because settings have changed or relays are no longer wanted."""
+        """Close all relay connections. Call this when relays are reconfigured or disabled."""
         for key in list(self._links):
             self._leave(key)
         self._paths.clear()
 
     def network_changed(self) -> None:
-        """Close all relay connections after a network change, and reconnect to the relays in ``kept``."""
+        """Close all relay connections after a network change, then reconnect to the pinned relays."""
         for key, link in list(self._links.items()):
             self._leave(key)
             if is_among(key, self.kept):
@@ -162,7 +164,7 @@ class RelayPaths:
 
     @property
     def is_used(self) -> bool:
-        """Return whether any virtual address was assigned."""
+        """Whether any peer has been assigned a virtual address for relaying."""
         return bool(self._paths)
 
     def url_of(self, address: Address) -> str | None:
@@ -174,7 +176,7 @@ class RelayPaths:
         return link.url if link else path[0]
 
     def error_of(self, address: Address) -> RelayUnavailable | None:
-        """Return why the relay of a virtual address is unavailable."""
+        """Return the last connection error of the relay behind a virtual address, or None."""
         link = self._links.get(relay_key(self.url_of(address) or ""))
         return link.error if link else None
 
@@ -191,7 +193,7 @@ class RelayPaths:
         return lost
 
     def link_in_use(self, url: str) -> RelayLink | None:
-        """Return the connection to a relay, reopening it if needed, without skipping a reconnect backoff."""
+        """Return the client for a relay, creating it if needed. An existing client keeps its backoff."""
         return self._links.get(url) or self.link(url)
 
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
@@ -222,9 +224,9 @@ class RelayPaths:
                 self._leave(key)
 
     def _leave_one(self) -> bool:
-        """Evict the least recently used relay that is disconnected and not pinned by ``kept``.
+        """Evict the least recently used relay, skipping relays that are connected or pinned.
 
-        Returns False if there is no such relay.
+        Returns False if no relay can be evicted.
         """
         others = [
             link for key, link in self._links.items() if not is_among(key, self.kept) and not link.is_served

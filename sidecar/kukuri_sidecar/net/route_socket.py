@@ -12,7 +12,9 @@ _MESSAGE = struct.Struct("=HBBHxxiiiiiiI56x")
 _VERSION, _GET = 5, 4
 _DESTINATION, _GATEWAY = 1, 2  # RTA_DST and RTA_GATEWAY: flags for the addresses that a message contains
 _ANYWHERE = struct.pack("=BB14x", 16, socket.AF_INET)  # a sockaddr_in for 0.0.0.0, the default route
-_MAX_READS = 64  # our reply may be queued behind the kernel's replies to other processes
+# Limit on the messages read while waiting for our reply. A routing socket also receives the kernel's replies
+# to other processes.
+_MAX_READS = 64
 
 
 def default_gateway() -> str | None:
@@ -33,7 +35,10 @@ def default_gateway() -> str | None:
 
 
 def is_answer(message: bytes) -> bool:
-    """Return whether a message answers our request; the kernel sends every message to every listener."""
+    """Return whether a routing message is the reply to our request.
+
+    The check is needed because the kernel copies every reply to all routing sockets.
+    """
     if len(message) < _MESSAGE.size:
         return False
     _, _, type_, _, _, _, pid, *_ = _MESSAGE.unpack_from(message)

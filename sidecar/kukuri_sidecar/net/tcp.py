@@ -12,7 +12,7 @@ HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 
 
 
 async def connect_tcp(host: HostPort) -> SocketStream:
-    """Return a connection to the first address that answers; the caller sets the time limit.
+    """Connect to ``host`` and return the first connection that succeeds. The caller must apply a timeout.
 
     If no address answers promptly, the first address gets a second attempt, because TCP takes a second to
     retransmit a lost SYN. Raises OSError if the name does not resolve or all attempts fail.

@@ -75,10 +75,10 @@ class UdpSocket:
     """One bound UDP socket."""
 
     def __init__(self, bind: SocketAddr, counters: UdpCounters, before: UdpSocket | None = None) -> None:
-        """Bind the socket. Raises OSError, with the address as ``filename``, if it is in use or not local.
+        """Bind the socket. If that fails, raise OSError with the address as its ``filename``.
 
-        ``before`` is the socket being replaced. If it has the same port, SO_REUSEADDR lets both sockets share
-        the port. This is not done on Windows, where that option would let any program take our datagrams.
+        ``before`` is the socket being replaced. SO_REUSEADDR lets the new socket bind to the same port. We do
+        not set that option on Windows, where it would let any program steal our datagrams.
         """
         self.wanted = bind
         self._counters = counters
@@ -237,7 +237,10 @@ class UdpSocket:
         return batch
 
     def send_run(self, run: list[bytes], address: Address) -> int:
-        """Send equal-sized datagrams (the last may be shorter), with GSO if possible; return 0 or errno."""
+        """Send a batch of datagrams, with GSO if possible. Return 0 on success, else the errno.
+
+        All datagrams must have the same size, except that the last may be shorter.
+        """
         if self._can_segment and len(run) > 1 and sys.platform == "linux":
             segment = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_BYTES.pack(len(run[0])))]
             try:
@@ -296,9 +299,10 @@ class UdpSockets:
     ) -> None:
         """Bind the given addresses. On failure, close the newly bound sockets and raise OSError.
 
-        ``before`` holds the previous sockets: those already bound as requested are reused, and none is
-        closed. With ``anew``, a request for port 0 always gets a new socket. On a machine without IPv6, the
-        IPv6 socket is skipped unless ``v6`` names a specific address or port.
+        ``before`` holds the previous sockets, which stay open. A previous socket is reused if it has the
+        requested address. Set ``anew`` to force a new socket for port 0.
+
+        On a machine without IPv6, a ``v6`` of ``[::]:0`` is skipped without an error.
         """
         self.counters: UdpCounters = before.counters if before else UdpCounters()
         self._v6: UdpSocket | None = None
@@ -329,7 +333,7 @@ class UdpSockets:
         return (self._v6 if ":" in address[0] else self._v4) is not None
 
     def send(self, datagrams: Iterable[Datagram]) -> list[Address]:
-        """Send in order; return the addresses that the operating system does not let us send to."""
+        """Send the datagrams in order. Return the destinations that are unreachable or blocked locally."""
         unreachable: list[Address] = []
         v4, v6 = self._v4, self._v6
         for address, run in _runs(datagrams):
@@ -339,7 +343,7 @@ class UdpSockets:
         return unreachable
 
     def close(self, *, but: UdpSockets | None = None) -> None:
-        """Close our sockets, except any that the socket pair passed as ``but`` also uses."""
+        """Close the sockets. Any socket that is shared with ``but`` stays open."""
         for udp in self.sockets:
             if but is None or udp not in but.sockets:
                 udp.close()
@@ -355,7 +359,10 @@ def _is_denied(exc: OSError, address: Address) -> bool:
 
 
 def _runs(datagrams: Iterable[Datagram]) -> Iterator[tuple[Address, list[bytes]]]:
-    """Group consecutive datagrams into GSO batches: same address and size, but the last may be shorter."""
+    """Group consecutive datagrams into GSO batches.
+
+    The datagrams of a batch have the same destination and size. Only the last datagram may be shorter.
+    """
     run: list[bytes] = []
     size = total = 0
     to: Address = ("", 0)

@@ -23,7 +23,8 @@ MAX_PORTS = 3
 # Label of our mapping in the router's list of forwarded ports.
 DESCRIPTION = "kukuri-sidecar"
 
-# UPnP error codes for a port in use: by another mapping (718), or outside UPnP (729, WANIPConnection:2).
+# These UPnP error codes mean that the port is taken. 718 is a conflict with another UPnP mapping, and 729
+# (WANIPConnection:2) is a conflict with a non-UPnP mapping.
 _CONFLICTS = ("718", "729")
 
 
@@ -47,9 +48,9 @@ class UpnpRouter:
 
     @classmethod
     async def find(cls, own_host: str, gateway: str) -> UpnpRouter:
-        """Search the network of ``own_host`` for the router. Hosts other than ``gateway`` are ignored.
+        """Discover the UPnP router at the IP address ``gateway``, sending the search from ``own_host``.
 
-        Raises RouterRefuses when there is none.
+        Answers from other hosts are ignored. Raises RouterRefuses if no router is found.
         """
         location = None
         with anyio.move_on_after(SEARCH_S):

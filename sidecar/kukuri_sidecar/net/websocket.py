@@ -1,4 +1,4 @@
-"""Binary WebSocket messages (RFC 6455) over a stream after its upgrade; wsproto implements the protocol.
+"""Sends and receives binary WebSocket messages (RFC 6455), using the wsproto library.
 
 Clients call ``connect``, which uses a proxy if needed. Servers construct a ``WebSocket`` from a stream that
 they have upgraded.
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from wsproto.connection import Connection
 
 READ_BYTES = 65_536
-# One read may contain this many frames, plus one per LEAST_FRAME_BYTES read. Without a limit, parsing a flood
-# of empty frames would block the event loop for 0.3 s per 64 KiB.
+# A read of n bytes may contain at most ``MAX_SMALL_FRAMES + n // LEAST_FRAME_BYTES`` frames. Without this
+# limit, a flood of empty frames would block the event loop for 0.3 s per 64 KiB.
 MAX_SMALL_FRAMES = 64
-# Each read is allowed one more frame per this many bytes. Honest traffic stays within that limit, because a
-# frame that carries a datagram has at least 50 bytes.
+# Many frames with a smaller average size than this count as a flood. Honest traffic is not affected, because
+# a frame with a datagram has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
 SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
@@ -35,7 +35,7 @@ CLOSE_S = 1.0  # timeout for sending the close frame
 
 
 class WebSocketEnded(Exception):
-    """The remote side closed, vanished or violated the protocol. Handled internally; users never see it."""
+    """The peer closed the WebSocket, stopped responding or violated the protocol. This error is internal."""
 
 
 class WebSocket:
@@ -62,7 +62,7 @@ class WebSocket:
         self._writing = anyio.Lock()
         self._max_message_bytes = max_message_bytes
         self._partial = bytearray()
-        # Set when a close frame arrives; ``receive`` raises it after returning the preceding messages.
+        # A close frame sets this exception. ``receive`` raises it once all earlier messages are delivered.
         self._end: WebSocketEnded | None = None
 
     async def receive(self) -> list[bytes]:

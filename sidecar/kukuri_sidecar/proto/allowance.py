@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-# The burst is this many seconds of traffic, so a ten-second average exceeds the cap by at most 1 %.
+# The token bucket holds this many seconds of traffic. A burst can thus raise a ten-second average by at most
+# 1 % above the rate limit.
 BURST_S = 0.1
 
 
 class Allowance:
-    """The bandwidth cap of one direction.
+    """A bandwidth limiter for either uploads or downloads.
 
-    The caller does not report each packet, only the total number of bytes that have passed.
+    The caller passes in a cumulative byte count instead of reporting each packet.
     """
 
     __slots__ = ("_bucket", "_promised", "_total")
@@ -23,7 +24,7 @@ class Allowance:
         self._promised = 0
 
     def promise(self, size: int, now: float) -> None:
-        """Charge ``size`` bytes in advance; they are not charged again when they appear in the byte total."""
+        """Charge ``size`` bytes before they are transferred. They are not charged a second time later."""
         self._promised += size
         self._bucket.charge(now, size)
 

@@ -14,7 +14,7 @@ ItemT = TypeVar("ItemT")
 HOLD_S = 0.2  # Longest wait for a missing message; kept short so that one loss does not stall a conversation.
 MAX_HELD = 1_024  # Limit on buffered messages, over all authors.
 MAX_HELD_BYTES = 4 << 20  # Limit on the total size of the buffered messages.
-# The next sequence number is tracked for this many author sessions; the least recently used is evicted.
+# Limit on the (author, session) pairs whose next sequence number we track, with LRU eviction.
 MAX_KEYS = 10_000
 
 
@@ -28,11 +28,11 @@ class _Held(Generic[KeyT, ItemT]):
 
 
 class AuthorOrder(Generic[KeyT, ItemT]):
-    """Returns items in the order of their numbers, which count from 1 for each key.
+    """A reorder buffer that delivers items by sequence number. Each key has its own sequence, from 1.
 
-    An item is held until the previous number has come, at most for ``HOLD_S``; then the gap is skipped. Items
-    that come even later are returned at once, out of order, but not lost. If the first item of a key does not
-    have the number 1, it waits for the earlier ones in the same way.
+    An item waits up to ``HOLD_S`` for its missing predecessors, and then the gap is skipped. This also
+    applies to the first item received for a key. A skipped item that arrives later is delivered at once, out
+    of order.
     """
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         }
 
     def take(self, key: KeyT, number: int, item: ItemT, size: int, now: float) -> list[ItemT]:
-        """Take an item of ``size`` bytes; return the items that can be delivered now, in order."""
+        """Add an item with sequence number ``number``. Return the items now ready for delivery, in order."""
         expected = self._next.get(key, 1)
         if number < expected or number in self._held.get(key, ()):
             return [item]  # The item is late or repeats a sequence number; deliver it out of order.
@@ -73,7 +73,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return ready
 
     def skip(self, key: KeyT, number: int) -> list[ItemT]:
-        """Stop waiting for the numbers up to ``number``; return the items that this releases, in order."""
+        """Stop waiting for sequence numbers up to ``number``. Return the unblocked items in order."""
         if number < self._next.get(key, 1):
             return []
         waiting = self._held.get(key, {})
@@ -81,11 +81,11 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return ready + self._move_on(key, number + 1)
 
     def deadline(self) -> float:
-        """Return when ``on_deadline`` must run. May be too early, never too late."""
+        """Return when to call ``on_deadline`` next. The time may be earlier than needed, but never later."""
         return self._line[0].deadline if self._line else inf
 
     def on_deadline(self, now: float) -> list[ItemT]:
-        """Return the items that have waited long enough, in order."""
+        """Release the items whose wait for a missing predecessor has timed out. Return them in order."""
         ready: list[ItemT] = []
         while self._line and now >= self._line[0].deadline:
             ready += self._give_up(self._line.popleft())
@@ -99,7 +99,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         return self.skip(held.key, held.number)
 
     def _move_on(self, key: KeyT, number: int) -> list[ItemT]:
-        """Expect ``number`` next; return the held items that follow without a gap."""
+        """Set the next expected sequence number, and release the buffered items that are now in sequence."""
         ready: list[ItemT] = []
         while (held := self._held.get(key, {}).get(number)) is not None:
             ready.append(self._release(held))

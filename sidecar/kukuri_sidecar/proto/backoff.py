@@ -8,11 +8,11 @@ MAX_DOUBLINGS = 30  # The exponent is capped to avoid overflow; the delay reache
 
 
 def backoff(failures: int, rng: Rng, *, least_s: float, most_s: float) -> float:
-    """Return the pause in seconds after ``failures`` (>= 1) failures in a row, within both bounds.
+    """Return the retry delay in seconds after ``failures`` (>= 1) consecutive failures.
 
-    The pause is random, evenly distributed from ``least_s * 2 ** (failures - 1)`` to twice that, and at the
-    cap from half of ``most_s`` to ``most_s``. So peers that failed at the same time retry at different times,
-    and none retries at once.
+    The ceiling is ``least_s * 2 ** failures``, capped at ``most_s``. The delay is drawn uniformly between
+    half the ceiling and the ceiling, but is at least ``least_s``. The jitter keeps peers from retrying in
+    lockstep.
     """
     ceiling = min(most_s, least_s * 2.0 ** min(failures, MAX_DOUBLINGS))
     floor = max(min(least_s, ceiling), ceiling / 2)

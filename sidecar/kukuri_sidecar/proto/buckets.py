@@ -20,7 +20,7 @@ class TokenBucket:
         self._at = -inf  # The time at which ``_tokens`` was last updated.
 
     def take(self, now: float, tokens: float = 1.0) -> bool:
-        """Take ``tokens`` if that many are available; say whether they were."""
+        """Take ``tokens`` from the bucket if it holds enough. Return whether that succeeded."""
         if now < self._ready_at(tokens):
             return False
         self._fill(now)
@@ -50,7 +50,7 @@ class TokenBucket:
             self._at = now
 
     def _ready_at(self, tokens: float) -> float:
-        """Return the time from which ``tokens`` are available. It is constant until tokens are taken."""
+        """Return the time at which the bucket will hold ``tokens``, if none are taken in the meantime."""
         if tokens <= self._tokens:
             return -inf
         return inf if tokens > self._burst else self._at + (tokens - self._tokens) / self._rate

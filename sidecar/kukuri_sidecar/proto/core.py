@@ -1,4 +1,4 @@
-"""The interface that all protocol cores share, and the helpers that keep cores deterministic."""
+"""Interface of the sans-IO protocol state machines ("cores"), and helpers that keep them deterministic."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Rng(Protocol):
 
 
 class OrderedSet(MutableSet[T]):
-    """A set that iterates in insertion order. The order of a ``set[bytes]`` differs between processes."""
+    """A set that iterates in insertion order, unlike ``set``, whose order varies between runs."""
 
     __slots__ = ("_items",)
 
@@ -96,20 +96,22 @@ STALE_TIMERS = 64  # The timer heap is compacted when stale entries outnumber li
 
 
 class Timers(Generic[T]):
-    """Keyed deadlines with a stable order: equal times fire in the order they were set.
+    """A set of timers, one per key. Timers with equal deadlines fire in the order they were set.
 
-    However often keys are rearmed, ``set`` keeps the heap within ``2 * len(self) + STALE_TIMERS`` entries.
+    Rearming a timer leaves a stale heap entry. ``set`` compacts the heap, so that it stays within
+    ``2 * len(self) + STALE_TIMERS`` entries.
     """
 
     __slots__ = ("_due", "_heap", "_serial")
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, T]] = []
-        self._due: dict[T, int] = {}  # Maps each armed key to the serial number of its valid heap entry.
+        # The serial number of each armed timer. Heap entries with another serial number are stale.
+        self._due: dict[T, int] = {}
         self._serial = 0
 
     def set(self, key: T, at: float) -> None:
-        """Arm ``key`` for ``at``, replacing an earlier setting."""
+        """Set the timer ``key`` to fire at the time ``at``, replacing its previous deadline."""
         self._serial += 1
         self._due[key] = self._serial
         heapq.heappush(self._heap, (at, self._serial, key))
@@ -135,7 +137,7 @@ class Timers(Generic[T]):
         return heap[0][0] if heap else inf
 
     def pop_due(self, now: float) -> T | None:
-        """Disarm and return the first key whose time has come (``now >= at``), or None."""
+        """Remove the earliest expired timer and return its key. Return None if no timer has expired."""
         if not self._due or self.deadline() > now:
             return None
         key = heapq.heappop(self._heap)[2]

@@ -19,9 +19,9 @@ class Kind(Enum):
 def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
     """Return the protocol of a datagram. Never raises.
 
-    The order of the checks matters: 'd' (0x64) is also a legal first byte of a QUIC short header, so a known
-    connection id has priority. Long headers have bit 0x80 (RFC 9000 section 17.2). A KRPC message is a
-    bencoded dict, whose first key starts with its length digit (BEP 5).
+    A KRPC message is a bencoded dict, so it starts with 'd' and a digit (BEP 5). A QUIC short header can also
+    start with 'd' (0x64), so we check for a known connection id first. QUIC long headers have bit 0x80 set
+    (RFC 9000 section 17.2).
     """
     if len(datagram) < 2:
         return Kind.UNKNOWN

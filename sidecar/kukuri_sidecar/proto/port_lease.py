@@ -1,7 +1,7 @@
-"""One UDP port mapping on a router: requested, renewed and released by PCP, or by NAT-PMP on older routers.
+"""Creates, renews and deletes one UDP port mapping on a router, using PCP or the older NAT-PMP.
 
-Call ``begin`` first, ``receive`` with each datagram from the router, and ``on_deadline`` when
-``now >= deadline()``; send the datagrams that they return. After ``LeaseEnded`` there is no mapping any more.
+Call ``begin`` first. Then call ``receive`` for each datagram from the router, and ``on_deadline`` when
+``now >= deadline()``. Each method returns datagrams to send. ``LeaseEnded`` means that the mapping is gone.
 """
 
 from __future__ import annotations
@@ -79,7 +79,10 @@ class PortLease:
         return []
 
     def receive(self, data: bytes, now: float) -> list[bytes]:
-        """Process a datagram from the router. Raises LeaseEnded if it refuses; ignores invalid datagrams."""
+        """Process a datagram from the router and return the datagrams to send.
+
+        Invalid datagrams are ignored. Raises LeaseEnded if the router refuses the mapping.
+        """
         # A NAT-PMP answer means that the router lacks PCP, so fall back (RFC 6887 appendix A).
         if self._is_pcp and data[:1] == bytes([nat_pmp.VERSION]):
             self._is_pcp = False
@@ -96,12 +99,13 @@ class PortLease:
     def announced(self, data: bytes, now: float) -> None:
         """Process a router's multicast announcement; renew early if the router has lost our mapping.
 
-        The announced epoch is the age of the router's mapping table, so any older mapping is gone.
+        The announcement's epoch is the time since the router reset its mapping table. Our mapping is lost if
+        it was granted before that reset.
         """
         epoch_s = (pcp if data[:1] == bytes([pcp.VERSION]) else nat_pmp).announced_epoch_s(data)
         if epoch_s is None or epoch_s > now - self._granted_at + EPOCH_SLACK_S or self._tries:
             return
-        # A ``_restored_at`` in the future means that the early renewal is already scheduled.
+        # Schedule a renewal to restore the lost mapping, unless such a renewal is already scheduled.
         if now >= self._restored_at:
             self._restored_at = max(now, self._restored_at + LEAST_PAUSE_S)
         self._due = min(self._due, self._restored_at)

@@ -7,25 +7,27 @@ from typing import Generic, TypeVar
 
 KeyT = TypeVar("KeyT", bound=Hashable)
 
-WINDOW = 128  # A message this many sequence numbers or more behind its author's newest counts as a replay.
-MAX_KEYS = 10_000  # Windows are kept for this many author sessions; the least recently used is evicted.
+# Size of the anti-replay window, in sequence numbers. Messages older than the window count as replays.
+WINDOW = 128
+# Limit on the anti-replay windows, with LRU eviction. Each (author, session) pair has one window.
+MAX_KEYS = 10_000
 
 
 class ReplayWindows(Generic[KeyT]):
-    """Keeps each key's highest sequence number, and a bitmap of which of the last ``WINDOW`` were seen."""
+    """One anti-replay window per key. A window records which recent sequence numbers were seen."""
 
     def __init__(self, max_keys: int = MAX_KEYS) -> None:
         self._max_keys = max_keys
-        # Maps each key to (highest sequence number, bitmap); bit i is set if ``highest - i`` was seen.
+        # Each value is (highest sequence number, bitmap). Bit i is set if ``highest - i`` was seen.
         self._windows: dict[KeyT, tuple[int, int]] = {}
 
     def __len__(self) -> int:
         return len(self._windows)
 
     def is_fresh(self, key: KeyT, number: int) -> bool:
-        """Say whether ``number`` is new and not too old.
+        """Return whether the sequence number is unseen and has not fallen behind the anti-replay window.
 
-        This records nothing, so a forged message cannot make the genuine one look like a replay.
+        This check does not update the window, so a forged message cannot block the genuine message.
         """
         top, seen = self._windows.get(key, (0, 0))
         behind = top - number

@@ -1,8 +1,8 @@
-"""Local reputation of peers: computes a score and bans from their behaviour. It is never sent to other nodes.
+"""Scores peers by their behaviour and bans the worst. Scores are never sent to other nodes.
 
-Connected time and messages that a peer delivered first raise its score, broken rules lower it. Packet loss,
-slowness and silence do not count, because an honest peer may have a bad link. Payloads with an invalid
-signature do not count either, because plain nodes forward them without checking.
+A peer gains points by staying connected and by being the first to deliver a message. It loses points for
+protocol violations. Packet loss, slowness and silence cost nothing, because an honest peer may have a bad
+link. Invalid payload signatures cost nothing either, because Rust nodes forward payloads unchecked.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from kukuri_sidecar.wire.ids import EndpointId
 MAX_RATED = 4_096
 KEPT_S = 3_600.0  # how long a score is kept after the peer's last activity
 
-FADING = 0.9  # Fault points and message counts decay by this factor every ``FADING_S`` seconds.
+# A peer's penalty points and its credit for delivered messages decay by this factor every ``FADING_S``
+# seconds.
+FADING = 0.9
 FADING_S = 10.0
 PER_MINUTE, MOST_MINUTES = 0.1, 30
 PER_MESSAGE, MOST_MESSAGES = 0.05, 100
@@ -38,15 +40,17 @@ class Fault(StrEnum):
 
     FLOOD = "flood"  # The peer exceeded the rate limit; each second counts as one fault.
     MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
-    FALSE_PROMISES = "false_promises"  # The peer announced a message that nobody could deliver.
-    FALSE_HISTORY = "false_history"  # The peer sent history that is forged or breaks our request's bounds.
+    # The peer announced a message with IHave, but no peer delivered it when we asked.
+    FALSE_PROMISES = "false_promises"
+    # The peer answered a history request with messages that are forged or outside the requested limits.
+    FALSE_HISTORY = "false_history"
 
 
 _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025, Fault.FALSE_HISTORY: 8.0}
 
 
 class Ban(Struct, frozen=True):
-    """Why and until when (monotonic seconds) a peer is banned; ``count`` is how often it has been banned."""
+    """A peer's ban, which ends at ``until`` (monotonic seconds). ``count`` is the number of bans so far."""
 
     reason: Fault
     until: float
@@ -55,7 +59,7 @@ class Ban(Struct, frozen=True):
 
 @dataclass(slots=True)
 class _Rating:
-    """One peer's reputation. ``faults`` and ``messages`` decay over time and were last decayed at ``at``."""
+    """One peer's reputation. ``faults`` and ``messages`` decay over time; ``at`` is their last update."""
 
     at: float
     heard_at: float
@@ -91,7 +95,7 @@ class Score:
         return len(self._ratings)
 
     def of(self, peer: EndpointId, now: float) -> float:
-        """Return the peer's score: at most 8, 0 for unknown peers. Below ``BANNED_BELOW`` it is banned."""
+        """Return the peer's score, which is at most 8. An unknown peer scores 0."""
         rating = self._ratings.get(peer)
         return rating.value(now) if rating else 0.0
 
@@ -114,7 +118,10 @@ class Score:
         self._rating(peer, now).since = now
 
     def disconnected(self, peer: EndpointId, now: float) -> None:
-        """Reset the peer's connected time; also forget unbanned, disconnected peers idle for ``KEPT_S``."""
+        """Reset the peer's connected time, and prune the scores of peers inactive for ``KEPT_S``.
+
+        Peers that are connected or banned keep their scores.
+        """
         if peer in self._ratings:
             self._rating(peer, now).since = inf
         for other, rating in list(self._ratings.items()):
@@ -124,19 +131,19 @@ class Score:
                 del self._ratings[other]
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Count a message that this peer delivered first."""
+        """Credit the peer for being the first to deliver a message."""
         rating = self._ratings.get(peer)
         if rating:
             rating.heard_at = now
-            # The decay (``fade``) is skipped here, as it is too slow to run for every message.
+            # Do not apply the score decay here: it is too slow to run for every message.
             rating.messages += 1
 
     def broke(
         self, peer: EndpointId, fault: Fault, now: float, *, count: int = 1, weight: int = 0
     ) -> Ban | None:
-        """Count a fault ``count`` times; return the ban if the peer is banned for it.
+        """Penalise the peer for ``count`` occurrences of ``fault``. Return the resulting ban, if any.
 
-        ``weight`` is the application's opinion of the peer, -100 to 100. It is added to the score.
+        ``weight`` is an application-specific score from -100 to 100, which is added to the peer's score.
         """
         rating = self._rating(peer, now)
         rating.seen[fault] = rating.seen.get(fault, 0) + count

@@ -26,7 +26,7 @@ _RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)
 class SocketAddr(NamedTuple):
     """A canonical IP literal (no brackets, no scope id) and a UDP port.
 
-    Port 0 is kept when it comes from the network, although it cannot be dialled.
+    The decoders accept port 0 from the network, although that port cannot be dialled.
     """
 
     host: str
@@ -53,7 +53,7 @@ class SocketAddr(NamedTuple):
 
     @property
     def wire_order(self) -> tuple[int, bytes, int]:
-        """Sort key of Rust's ``BTreeSet<SocketAddr>``: IPv4 first, then octets, then port."""
+        """A sort key that orders addresses as Rust does: IPv4 before IPv6, then by IP, then by port."""
         packed = self.packed
         return len(packed), packed, self.port
 
@@ -101,7 +101,7 @@ class EndpointAddr(NamedTuple):
 
 
 class PeerHint(NamedTuple):
-    """A peer as a user named it, parsed from an id, ``id@host:port`` or ticket. Addresses are unverified."""
+    """A peer's id and unverified addresses, parsed from user input (an id, ``id@host:port`` or ticket)."""
 
     endpoint_id: EndpointId
     hosts: tuple[HostPort, ...] = ()
@@ -139,7 +139,7 @@ def is_ip_literal(host: HostPort) -> bool:
 
 
 def is_mapped(host: str) -> bool:
-    """Say whether the IP address is one of our placeholders for a peer behind a relay."""
+    """Return whether ``host`` is a virtual IP address, which represents a peer behind a relay."""
     return host.startswith(MAPPED_PREFIX)
 
 

@@ -1,11 +1,12 @@
-"""Capability flags by which sidecars recognise each other, in trailing bytes that plain Rust nodes ignore.
+"""Capability flags, which let sidecars recognise each other and which Rust iroh-gossip nodes ignore.
 
     e1 53 43   magic
     01         version
     n          flags, little-endian, in all remaining bytes
 
-The flags are appended in two places: to our addresses in gossip peer data, which every node forwards
-unchanged, and to an empty IHave sent to neighbors. iroh-gossip 0.101 ignores both (tested with real nodes).
+We append the flags to our gossip peer data, which every node forwards unchanged. We also append them to an
+empty IHave message for our neighbors. iroh-gossip 0.101 ignores the extra bytes in both places (tested with
+real nodes).
 """
 
 from __future__ import annotations
@@ -20,12 +21,13 @@ _VERSION = 1
 
 
 class Capability(IntFlag):
-    """What a sidecar understands beyond iroh-gossip."""
+    """The extensions to the iroh-gossip protocol that a peer supports."""
 
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
     CONTROL = 2  # the peer reads control data appended to an empty IHave message
-    COPIES = 4  # the peer does not answer a duplicate payload with Prune, and it delays its QUIC ACKs
-    # The peer serves past messages. This flag applies only to the topic of the stream that carries it.
+    # The peer accepts duplicate payloads without replying with Prune. It also delays its QUIC ACKs.
+    COPIES = 4
+    # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
 
 
@@ -47,5 +49,5 @@ def decode_capabilities(trailer: bytes) -> Capability | None:
 
 
 def control_body(capabilities: Capability) -> bytes:
-    """Return an empty IHave that tells a sidecar our capabilities. Other nodes ignore it."""
+    """Encode an empty IHave message with our capability flags appended. Only sidecars read the flags."""
     return encode(IHave(())) + encode_capabilities(capabilities)

@@ -22,7 +22,7 @@ _PORT_BYTES = 2
 
 
 class NodeInfo(NamedTuple):
-    """Id and address of a DHT node. When another node reported them, they are unverified."""
+    """The id and address of a DHT node. They are unverified if they come from another node's response."""
 
     node_id: DhtNodeId
     addr: SocketAddr

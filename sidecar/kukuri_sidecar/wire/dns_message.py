@@ -110,7 +110,10 @@ def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> Non
 
 
 def write_name(out: bytearray, name: str, written: dict[str, int]) -> None:
-    """Append ``name``. A suffix that is in ``written`` becomes a compression pointer."""
+    """Append a domain name to ``out``, using DNS name compression.
+
+    ``written`` holds the offsets of the name suffixes that are already in the message.
+    """
     labels = name.split(".")
     if sum(len(label) + 1 for label in labels) + 1 > MAX_NAME_BYTES:
         raise LocalProtocolError(f"DNS name of {len(name)} characters")
@@ -180,7 +183,7 @@ class Reader:
         return tuple(strings)
 
     def inner_name(self, size: int) -> str:
-        """Read the name that fills the last ``size`` bytes of a record's data."""
+        """Read the domain name at the end of a record's RDATA. The name must take exactly ``size`` bytes."""
         end = self._at + size
         name = self.name()
         if self._at != end:
@@ -208,7 +211,7 @@ class Reader:
             size += length + 1
             if length > MAX_LABEL_BYTES or size > MAX_NAME_BYTES:
                 raise DecodeError("dns", at, "label or name too long")
-            # A dot inside a label must not look like two labels.
+            # Escape dots inside a label, so that they are not mistaken for label separators.
             labels.append(self.take(length).decode("latin-1").lower().replace(".", "\\."))
         self._spend(size)
         if resume is not None:

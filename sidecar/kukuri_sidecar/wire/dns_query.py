@@ -1,6 +1,7 @@
-"""DNS codec (RFC 1035, RFC 6891) for queries, and for the responses of our server of TXT records.
+"""Codec for DNS queries and for the responses of our DNS server (RFC 1035, RFC 6891).
 
-An answer repeats the question byte for byte, because clients compare it.
+The server serves TXT records. A response echoes the question section byte for byte, because clients compare
+it with their query.
 """
 
 from __future__ import annotations
@@ -58,8 +59,7 @@ class Question(NamedTuple):
     """The queried name, in lower case and without a final dot."""
     type: int
     section: bytes
-    """The question section as received. The answer repeats it, with the client's mix of upper and lower
-    case."""
+    """The raw question section. The response echoes these bytes to preserve the client's letter case."""
     max_bytes: int
     """The largest UDP answer that the client accepts."""
     has_edns: bool
@@ -73,7 +73,10 @@ def encode_question(name: str, id: int, type_: int = TYPE_TXT) -> bytes:
 
 
 def decode_question(data: bytes) -> Question:
-    """Parse a client's query. Raises DecodeError("dns") unless it is one question of class IN or ANY."""
+    """Parse a client's DNS query.
+
+    Raises DecodeError("dns") unless the query has exactly one question, of class IN or ANY.
+    """
     if not HEADER.size <= len(data) <= MAX_MESSAGE_BYTES:
         raise DecodeError("dns", len(data), "no question has this size")
     id_, flags, questions, answers, authorities, additional = HEADER.unpack_from(data)
@@ -92,7 +95,8 @@ def decode_question(data: bytes) -> Question:
     if class_ not in (CLASS_IN, ANY):
         raise DecodeError("dns", reader.at, "not of class IN")
     max_bytes, has_edns = PLAIN_BYTES, False
-    # Look for the EDNS OPT record. The only other record expected here is a signature, which is ignored.
+    # Find the EDNS OPT record. We expect at most two additional records: OPT and a signature, which we
+    # ignore.
     for _ in range(min(additional, 2)):
         reader.name()
         record_type, size, _, data_bytes = RECORD.unpack(reader.take(RECORD.size))
@@ -111,10 +115,11 @@ def encode_answer_to(
     zone_ttl_s: int = 0,
     by_udp: bool = True,
 ) -> bytes:
-    """Return the answer to ``question``.
+    """Encode the response to a DNS query.
 
-    ``zone`` is the zone for which this server is authoritative; its SOA is added to an answer without records
-    (RFC 2308). An answer too large for the client's UDP limit becomes a truncated one without records.
+    ``zone`` is the zone for which this server is authoritative. An empty response includes that zone's SOA
+    record (RFC 2308). A response that exceeds the client's UDP size limit loses its records and gets the TC
+    flag.
     """
     flags = FLAG_RESPONSE | question.flags & _RECURSION_DESIRED | rcode
     flags |= _AUTHORITATIVE if zone is not None else 0
@@ -152,7 +157,10 @@ def _write_soa(out: bytearray, zone: str, ttl_s: int, written: dict[str, int]) -
 
 
 def _names_in(question: Question) -> dict[str, int]:
-    """Return a compression table (suffix -> offset) for the queried name; empty if a label contains a dot."""
+    """Return a name compression table with the offset of each suffix of the queried name.
+
+    The table is empty if a label of the name contains a dot.
+    """
     if "\\" in question.name or not question.name:
         return {}
     written, at = {}, HEADER.size

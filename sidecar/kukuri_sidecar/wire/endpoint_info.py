@@ -1,8 +1,8 @@
-"""The addresses that an iroh endpoint publishes, as TXT records ``_iroh.<z-base-32 key>`` of ``key=value``.
+"""Codec for the DNS TXT records in which an iroh endpoint publishes its addresses.
 
-There is one record per value, with the key ``relay``, ``addr`` or ``user-data`` and a TTL of 30 s. pkarr
-packets and DNS use the same records; in DNS an origin domain follows the name. Source: iroh 1.0.3
-iroh-dns/src/attrs.rs, endpoint_info.rs.
+The records are named ``_iroh.<z-base-32 key>`` and have a TTL of 30 s. Each record holds one ``key=value``
+pair, where the key is ``relay``, ``addr`` or ``user-data``. pkarr packets use that name as it is, and DNS
+appends an origin domain. Source: iroh 1.0.3 iroh-dns/src/attrs.rs, endpoint_info.rs.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, sign_packet
 
 TTL_S = 30  # TTL of the published records, the same as iroh's DEFAULT_PKARR_TTL
 MAX_USER_DATA_BYTES = 245  # the 255 bytes of a TXT string, minus "user-data="
-# The DNS message that we publish is limited to this size, so that a DHT response that carries the message and
-# 20 node addresses is not fragmented.
+# Size limit for the DNS message that we publish. At this size, a DHT response can carry the message and 20
+# node addresses without IP fragmentation.
 MAX_OWN_DNS_BYTES = 500
 
 
@@ -76,7 +76,7 @@ def parse_packet(packet: SignedPacket) -> EndpointData:
 
 
 def parse_records(message: DnsMessage, name: str) -> EndpointData:
-    """Return the content of the TXT records of ``name`` (see ``record_name``); others are ignored.
+    """Parse an endpoint's addresses from the TXT records named ``name``, ignoring all other records.
 
     As in iroh, invalid values are skipped, and the strings of one record are joined. Unknown keys are skipped
     too, whereas iroh drops the whole packet.

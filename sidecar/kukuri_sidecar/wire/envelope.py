@@ -59,9 +59,10 @@ def seal(
     seq: int,
     flags: int = 0,
 ) -> bytes:
-    """Return the message content for ``topic_id``: a signed envelope with ``payload``.
+    """Wrap ``payload`` in a signed envelope that is valid only in the topic ``topic_id``.
 
-    ``ts_ms`` is Unix time below 2^48, ``session`` and ``seq`` are u32. Raises LocalProtocolError otherwise.
+    Raises LocalProtocolError unless ``ts_ms`` (Unix time) fits 48 bits and ``session`` and ``seq`` fit 32
+    bits.
     """
     if flags & ~_KNOWN_FLAGS or ts_ms >> 48 or session >> 32 or seq >> 32:
         raise LocalProtocolError(f"envelope fields out of range: {flags=} {ts_ms=} {session=} {seq=}")

@@ -36,14 +36,14 @@ MAX_ROUND = 0xFFFF
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-# Marks our extension to Gossip messages: a trailer that names the broadcast tree that the message follows.
+# These bytes start our optional trailer on a Gossip message. The trailer selects a Plumtree broadcast tree.
 _TREE_MAGIC = b"\xe1ST"
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
-# Overhead of a Gossip message: two enum tags, the id, and the scope tag with a one-byte hop count.
+# A Gossip message's fixed overhead: two enum tags, the message id, a scope tag and a one-byte hop count.
 _GOSSIP_FIXED_BYTES = 2 + ID_BYTES + 2
 _MIN_PEER_BYTES = ID_BYTES + 1
 _MAX_IHAVE_BYTES = ID_BYTES + 3  # an IHave entry is a message id and a hop count varint of up to 3 bytes
-# Builds an id without its length check, for speed. If the id is truncated, reading the next field fails.
+# Creates an id without a length check, for speed. Truncated input still fails when the next field is read.
 _new_id = bytes.__new__
 _CONTENT_LENGTH_AT = 2 + ID_BYTES  # offset of the content length in an encoded Gossip message
 
@@ -69,7 +69,7 @@ class Join(NamedTuple):
 
 
 class ForwardJoin(NamedTuple):
-    """``peer`` asks to join the topic. Forwarded until ``ttl`` is 0."""
+    """Forwards ``peer``'s join request on a random walk, which ends when ``ttl`` reaches 0 (HyParView)."""
 
     peer: PeerWithData
     ttl: int
@@ -110,8 +110,8 @@ class Gossip(NamedTuple):
     """A broadcast payload and its message id, which is not yet verified.
 
     ``round`` is the hop count, or None for a message to direct neighbors only. ``tree`` is our optional
-    extension: it names the broadcast tree to follow, by the id prefix of the message that built that tree.
-    Rust nodes ignore ``tree`` and do not forward it.
+    extension, which selects a Plumtree broadcast tree. A tree is identified by the id prefix of the message
+    that built it. Rust nodes neither read nor forward this field.
     """
 
     id: MessageId
@@ -164,17 +164,17 @@ def encode(message: GossipMessage) -> bytes:
 
 
 def decode(body: bytes) -> GossipMessage:
-    """Parse a body. Trailing bytes are ignored, as in postcard. Raises DecodeError("gossip").
+    """Parse a gossip message, ignoring trailing bytes as postcard does. Raises DecodeError("gossip").
 
-    Ids are not checked to be curve points: call ``keys.is_valid_endpoint_id`` before forwarding one.
+    Endpoint ids are not validated as public keys. Call ``keys.is_valid_endpoint_id`` before forwarding an id.
     """
     return _decode(body)[0]
 
 
 def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
-    """Parse a body and return its trailing bytes too. Raises DecodeError("gossip").
+    """Parse a gossip message and return it with any trailing bytes. Raises DecodeError("gossip").
 
-    iroh-gossip ignores an empty IHave with trailing bytes, so it can carry messages of our own.
+    We send our own control data as trailing bytes of an empty IHave, which iroh-gossip ignores.
     """
     message, end = _decode(body)
     return message, body[end:]
@@ -210,15 +210,15 @@ def frame(body: bytes, max_bytes: int) -> bytes:
 
 
 def stream_header(topic_id: TopicId) -> bytes:
-    """Return the first frame of a stream. Write it together with the first message.
+    """Return the header frame that starts a gossip stream and names its topic.
 
-    An incomplete header would block an iroh-gossip node from reading the connection's other streams.
+    Send it with the first message: an incomplete header stops iroh-gossip from reading our other streams.
     """
     return b"\x00\x00\x00\x20" + topic_id
 
 
 class SkippedFrame(NamedTuple):
-    """A frame discarded for its size. ``message_id`` is unverified, and set only for Gossip messages."""
+    """An oversize frame that was discarded. If it held a Gossip message, ``message_id`` is the claimed id."""
 
     size: int
     message_id: MessageId | None
@@ -243,24 +243,24 @@ class FrameReader:
     )
 
     def __init__(self, max_bytes: int, limit_of: Callable[[TopicId], int] | None = None) -> None:
-        """Limit frames to ``max_bytes``, or to what ``limit_of`` returns once the topic is known."""
+        """``max_bytes`` is the frame size limit. ``limit_of(topic)`` overrides it once the topic is known."""
         self._max_bytes = max_bytes
         self._limit_of = limit_of
         self._partial = bytearray()
         self._needed = LENGTH_BYTES  # the length that ``_partial`` must reach before parsing resumes
         self._skip_bytes = 0  # bytes of an oversize frame that are still to be discarded
         self.skipped: list[SkippedFrame] = []
-        """The frames above the limit that the latest ``feed`` found."""
+        """The oversize frames that the last call to ``feed`` discarded."""
         self.failure: DecodeError | None = None
-        """Why the stream cannot be read any further; ``feed`` raises it from now on."""
+        """The stream's fatal decoding error, if any. Every later call to ``feed`` raises it."""
         self.topic_id: TopicId | None = None
         """The topic of the stream; None until its first frame is complete."""
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Take the next bytes of the stream; return the bodies that they complete, for ``decode``.
+        """Consume the next bytes of the stream and return the body of each completed frame.
 
-        Frames above the limit are discarded without buffering and listed in ``skipped``. Raises
-        DecodeError("frame") if the first frame is too long or has no topic id, and on every call after that.
+        Oversize frames are discarded without buffering and listed in ``skipped``. Raises DecodeError("frame")
+        if the first frame is too long or has no topic id. All later calls then raise the same error.
         """
         if self.failure is not None:
             raise self.failure
@@ -312,7 +312,7 @@ class FrameReader:
         return bodies
 
     def _update_limit(self) -> None:
-        """Refresh the frame size limit, as we may have joined the topic after this stream was opened."""
+        """Refresh the topic's frame size limit, which can change if we join the topic mid-stream."""
         if self._limit_of is not None and self.topic_id is not None:
             self._max_bytes = self._limit_of(self.topic_id)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from typing import Literal, assert_never
 
-from blake3 import blake3  # takes 1 ms, so a lazy import is not worth it
+from blake3 import blake3  # this import takes only 1 ms, so it need not be lazy
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, MessageId, TopicId
@@ -46,10 +46,10 @@ def tracker_message_hash(content: bytes) -> bytes:
 
 
 def derive_topic_id(name: str, derive: TopicDerivation) -> TopicId:
-    """Derive a topic's id from its name. Raises DecodeError("topic") unless it has 1-256 bytes of UTF-8.
+    """Hash a topic's name into its id. Raises DecodeError("topic") unless the name has 1-256 UTF-8 bytes.
 
-    ``blake3``: BLAKE3(name). ``kukuri_hint``: BLAKE3("hint/" + name). ``sha512``: the first 32 bytes of
-    SHA-512(name), as in distributed-topic-tracker.
+    ``derive`` selects the hash. ``blake3`` is BLAKE3(name), and ``kukuri_hint`` is BLAKE3("hint/" + name).
+    ``sha512`` is the first 32 bytes of SHA-512(name), as in the crate distributed-topic-tracker.
     """
     try:
         raw = name.encode()

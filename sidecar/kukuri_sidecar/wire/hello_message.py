@@ -27,8 +27,8 @@ class CopyStatus(IntEnum):
     """Whether the sender has seen a second process with the receiver's endpoint id."""
 
     NONE = 0
-    # The sender has several connections to the receiver's endpoint id, and is still waiting for the answers
-    # that show whether they lead to different processes.
+    # The sender has several connections to the receiver's endpoint id. It does not know yet whether they all
+    # lead to the same process.
     CHECKING = 1
     SEEN = 2
 
@@ -55,7 +55,7 @@ def encode_hello(message: HelloRequest | HelloAnswer) -> bytes:
 
 
 def decode_hello(data: bytes) -> HelloRequest | HelloAnswer:
-    """Parse a message. Raises DecodeError("hello"), also for newer versions."""
+    """Parse a hello request or answer. Raises DecodeError if it is malformed or has an unknown version."""
     if not data.startswith(_MAGIC) or len(data) not in (_REQUEST.size, _ANSWER.size):
         raise DecodeError("hello", 0, "not a message of this version")
     _, number, copy = _REQUEST.unpack_from(data)

@@ -1,4 +1,4 @@
-"""Requests for a topic's earlier messages, and the pages that answer them. docs/history.md has the format."""
+"""Codec for requests for a topic's past messages, and for the paginated responses (see docs/history.md)."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
 
 TIME_BYTES = 6
-MAX_RANGES = 4_096  # A request with this many ranges still fits into one frame.
-MAX_PAGE_MESSAGES = 32  # Verifying this many signatures blocks the event loop for about 2 ms.
+# A request lists the messages that its sender already has as ranges. This many ranges fit into one frame.
+MAX_RANGES = 4_096
+# Limit on the messages in one response page. Verifying their signatures blocks the event loop for about 2 ms.
+MAX_PAGE_MESSAGES = 32
 
 _REQUEST_KIND, _PAGE_KIND = b"\x00", b"\x01"
 _REQUEST = struct.Struct(">c32sI46sQIII")
@@ -21,14 +23,14 @@ _PAGE = struct.Struct(">c32sI?")
 _SESSION_AND_SEQ = struct.Struct(">II")
 
 SeqRange = tuple[bytes, int, int]
-"""Consecutive messages of one author: (author id followed by session id, first number, last number)."""
+"""An inclusive range of one author's sequence numbers: (author id + session id, first, last)."""
 
 
 class HistoryRequest(NamedTuple):
     """Asks a peer for a topic's past messages.
 
-    The range starts after the sort key ``after`` (see ``position_of``) and ends at the time ``until_ms``.
-    ``held`` lists the messages that the requester already has.
+    ``after`` is a cursor: only messages with a greater sort key match. ``until_ms`` is the end of the time
+    range. ``held`` lists the messages that the requester already has.
     """
 
     topic_id: TopicId
@@ -51,7 +53,7 @@ class HistoryPage(NamedTuple):
 
 
 def position_of(envelope: Envelope) -> bytes:
-    """Return the key by which every member sorts a message: time, author, session and sequence number."""
+    """Return a message's sort key: its timestamp, author, session and sequence number, concatenated."""
     numbers = _SESSION_AND_SEQ.pack(envelope.session, envelope.seq)
     return envelope.ts_ms.to_bytes(TIME_BYTES) + envelope.author + numbers
 
@@ -72,14 +74,17 @@ def numbering_of(position: bytes) -> tuple[bytes, int]:
 
 
 def encode_history(message: HistoryRequest | HistoryPage) -> bytes:
-    """Return the body of a frame of the history stream."""
+    """Encode a history request or a response page, without the frame's length prefix."""
     if isinstance(message, HistoryPage):
         return _PAGE.pack(_PAGE_KIND, *message[:-1]) + b"".join(map(encode_bytes, message.contents))
     return _REQUEST.pack(_REQUEST_KIND, *message[:-1]) + b"".join(_RANGE.pack(*one) for one in message.held)
 
 
 def decode_history(body: bytes) -> HistoryRequest | HistoryPage | None:
-    """Parse a frame's body; None for a kind that only newer versions know. Raises DecodeError("history")."""
+    """Parse a history request or response page. Raises DecodeError("history").
+
+    Returns None for an unknown message type, which a newer version may send.
+    """
     try:
         if body.startswith(_REQUEST_KIND):
             return _read_request(body)

@@ -26,7 +26,8 @@ from kukuri_sidecar.wire.postcard import (
     read_u16,
 )
 
-MAX_ADDRESSES = 8  # A message lists at most this many addresses, as many as we advertise in gossip.
+# Limit on the addresses in one hole punching message. Our gossip peer data has the same limit.
+MAX_ADDRESSES = 8
 MAX_BYTES = 256
 _MAGIC = b"\xe1SW\x01"
 _LEAST_ADDRESS_BYTES = 6
@@ -57,7 +58,7 @@ def encode_whereabouts(message: HolePunchMessage) -> bytes:
 
 
 def decode_whereabouts(data: bytes) -> HolePunchMessage:
-    """Parse a message. Raises DecodeError("whereabouts"), also for newer versions."""
+    """Parse a hole punching message. Raises DecodeError if it is malformed or has an unknown version."""
     if not data.startswith(_MAGIC) or len(data) > MAX_BYTES:
         raise DecodeError("whereabouts", 0, "not a message of this version")
     try:

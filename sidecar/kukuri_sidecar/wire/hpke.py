@@ -92,7 +92,7 @@ def _extract(suite: bytes, salt: bytes, label: bytes, key: bytes) -> bytes:
 
 
 def _expand(suite: bytes, key: bytes, label: bytes, info: bytes, size: int) -> bytes:
-    """Return one block of HKDF-Expand, which is enough because no output is longer than a hash."""
+    """Compute RFC 9180's LabeledExpand. One HKDF block suffices, because ``size`` never exceeds 32."""
     return hmac.digest(key, size.to_bytes(2, "big") + _VERSION + suite + label + info + b"\x01", "sha256")[
         :size
     ]

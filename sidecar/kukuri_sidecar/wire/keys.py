@@ -20,8 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-# Validation results are cached for this many endpoint ids (0.7 MB). That is twice the number of peers in the
-# passive views of 64 topics.
+# Size of the cache of validated endpoint ids (0.7 MB). It can hold the HyParView passive views of 64 topics
+# twice over.
 MAX_CHECKED_IDS = 4_096
 
 
@@ -42,7 +42,7 @@ class SecretKey:
 
     @property
     def seed(self) -> bytes:
-        """The 32 secret bytes, for the identity file and the TLS layer only."""
+        """The 32-byte secret seed. Use it only to save the key to disk or to set up TLS."""
         return self._expanded[:SEED_BYTES]
 
     @property
@@ -73,12 +73,13 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
 
 
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:
-    """Say whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
+    """Return whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
 
-    libsodium is stricter than iroh's decoder: it also refuses low-order and non-canonical points, which iroh
-    forwards but never accepts in a handshake. Honest peers can therefore send such ids, so callers should
-    skip the id and keep the rest of the message. Never forward an invalid id: a Rust peer stops reading the
-    stream if an id is not a curve point.
+    This check is stricter than iroh's decoder: it also rejects low-order and non-canonical points. iroh
+    rejects those only in a handshake, so honest peers may forward them. Callers should therefore skip an
+    invalid id and keep the rest of the message.
+
+    Never forward an invalid id. A Rust peer stops reading the stream if an id is not a curve point.
     """
     return _is_valid_point(endpoint_id)
 

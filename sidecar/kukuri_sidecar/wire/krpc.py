@@ -39,7 +39,10 @@ class ErrorCode(IntEnum):
 
 
 class Want(IntFlag):
-    """Address families that a query asks for (BEP 32). ``NOTHING`` means the family it was sent over."""
+    """The address families of the nodes that a query asks for (BEP 32).
+
+    With ``NOTHING``, the responder uses the family of the query's source address.
+    """
 
     NOTHING = 0
     NODES = 1
@@ -51,7 +54,10 @@ class Ping(NamedTuple):
 
 
 class FindNodeQuery(NamedTuple):
-    """Asks for the nodes closest to ``target``. An unknown method with a target also decodes to this."""
+    """Asks for the nodes closest to ``target``.
+
+    The decoder also returns this type for an unknown method that has a target argument.
+    """
 
     target: Target
     want: Want = Want.NOTHING
@@ -65,10 +71,10 @@ class GetPeersQuery(NamedTuple):
 
 
 class AnnouncePeerQuery(NamedTuple):
-    """Announces the sender as a peer of ``info_hash``, at ``port`` or at its UDP port (``implied_port``).
+    """Announces the sender as a peer of ``info_hash``.
 
-    ``port`` may be None only with ``implied_port``. Our own queries always have it, because libtorrent
-    requires it.
+    If ``implied_port`` is set, the query's UDP source port is announced and ``port`` may be None. Our own
+    queries always include ``port``, because libtorrent requires it.
     """
 
     info_hash: Target
@@ -80,9 +86,10 @@ class AnnouncePeerQuery(NamedTuple):
 class Get(NamedTuple):
     """Asks for the BEP 44 item at ``target``. The response omits the value unless it is newer than ``seq``.
 
-    Our lookups of mutable items always set ``seq`` (0 if unknown). ``token`` is our extension: if a node
-    withholds the value from an unvalidated address, we ask again with its token to prove our address. Other
-    implementations ignore the token.
+    Our lookups of mutable items always set ``seq`` (0 if unknown).
+
+    ``token`` is our extension, which other implementations ignore. A node may withhold the value until it has
+    validated our address. We then repeat the query with the token from that node's response.
     """
 
     target: Target
@@ -145,7 +152,10 @@ class BadQuery(NamedTuple):
 
 
 class Samples(NamedTuple):
-    """A sample of the ``total`` infohashes that a node stores, which it renews every ``interval_s``."""
+    """A sample of the infohashes that a node stores (BEP 51).
+
+    The node stores ``total`` infohashes and draws a new sample every ``interval_s`` seconds.
+    """
 
     interval_s: int
     total: int

@@ -1,7 +1,8 @@
 """Decoder for KRPC messages (BEP 5 "KRPC Protocol").
 
-It tolerates what real DHT nodes send: unknown keys, ``want`` strings and methods, transaction ids of up to 64
-bytes, malformed ``v``, ``ip`` and node lists, responses without a token, and errors that are not a list.
+The decoder tolerates the quirks of real DHT nodes. It accepts unknown keys, unknown methods and unknown
+``want`` values. It also accepts transaction ids of up to 64 bytes, responses without a token, and malformed
+``v``, ``ip``, node list and error fields.
 """
 
 from __future__ import annotations
@@ -61,7 +62,10 @@ class _Refused(Exception):
 
 
 def decode(data: bytes) -> Message:
-    """Parse a datagram. Raises DecodeError("krpc") if it can neither be answered nor matched to a query."""
+    """Parse a KRPC datagram.
+
+    Raises DecodeError("krpc") only if the message is too malformed to reply to or to match with a query.
+    """
     try:
         message = bencode.decode(data)
     except DecodeError as error:

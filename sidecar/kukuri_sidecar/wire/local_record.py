@@ -56,8 +56,10 @@ from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 MAX_MESSAGE_BYTES = 1_472  # swarm-discovery's buffer size: the UDP payload of one Ethernet frame
 TTL_S = 120  # TTL of our records: the usual value for mDNS, also used by swarm-discovery
 TAG_BYTES = 3
-MAX_TAGS = 120  # this many topic tags fit into two TXT strings in base64
-MAX_WANTED = 8  # limit on the endpoints that one query asks for; we never dial more at a time
+# Limit on the topic hashes ("tags") in one mDNS record. In base64, this many fit into two TXT strings.
+MAX_TAGS = 120
+# Limit on the endpoint ids that one mDNS query looks up. We never dial more peers than this at once.
+MAX_WANTED = 8
 # Every mDNS message about iroh nodes contains this label, so messages without it are dropped unparsed.
 MARK = b"\x07_irohv1"
 
@@ -103,7 +105,10 @@ class LocalMessage(NamedTuple):
 
 
 def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) -> bytes:
-    """Return the 3-byte tag by which other members of the topic see that ``endpoint_id`` is in it."""
+    """Return the 3-byte hash that advertises an endpoint's membership of a topic over mDNS.
+
+    Only other members of the topic can recognise the hash.
+    """
     proof = bytes(ID_BYTES) if secret is None else hashlib.sha512(secret).digest()[:ID_BYTES]
     return blake3(_TAG_CONTEXT + topic_id + proof + endpoint_id).digest(length=TAG_BYTES)
 
@@ -111,8 +116,8 @@ def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
     """Encode an mDNS query for all iroh nodes.
 
-    The query names up to ``MAX_WANTED`` endpoints from ``wanted``, which then answer even if enough other
-    nodes already have.
+    A node normally suppresses its answer once enough other nodes have answered. The first ``MAX_WANTED``
+    endpoints in ``wanted`` are asked to answer regardless.
 
     ``salt`` is 3 random bytes, so that observers cannot see whether two queries ask for the same endpoint.
     """
@@ -166,7 +171,7 @@ def encode_goodbye(endpoint_id: EndpointId) -> bytes:
 
 
 def decode(data: bytes) -> LocalMessage:
-    """Parse a message like swarm-discovery. The result is empty if there is nothing about iroh nodes in it.
+    """Parse an mDNS message as the crate swarm-discovery does. Non-iroh messages give an empty result.
 
     Raises only DecodeError. Takes less than a millisecond per KiB, even for hostile input.
     """
@@ -213,7 +218,11 @@ class _Message:
         self._named(owner, _TYPE_SRV, TTL_S, bytes(4) + port.to_bytes(2, "big"), target)
 
     def finish(self, answers: int) -> bytes:
-        """Return the message. The first ``answers`` records are answers, the rest the additional section."""
+        """Return the encoded message.
+
+        ``answers`` is the number of records in the answer section. The remaining records form the additional
+        section.
+        """
         flags = FLAG_RESPONSE | _FLAG_AUTHORITATIVE
         HEADER.pack_into(self._out, 0, 0, flags, 0, answers, 0, self.count - answers)
         return bytes(self._out)
@@ -233,11 +242,11 @@ class _Answers:
     """Collects the DNS records of one mDNS response and groups them by endpoint."""
 
     def __init__(self) -> None:
-        # Maps each SRV target host to the (service instance name, port) pairs that point to it.
+        # Key: an SRV target host. Value: the (service instance name, port) of each SRV record for that host.
         self._services: dict[str, list[tuple[str, int]]] = {}
-        # Maps each service instance name to its addresses; the inner dict serves as an ordered set.
+        # Key: a service instance name. Value: its addresses, in a dict that serves as an ordered set.
         self._addresses: dict[str, dict[SocketAddr, None]] = {}
-        self._texts: dict[str, list[bytes]] = {}  # maps each service instance name to its TXT strings
+        self._texts: dict[str, list[bytes]] = {}  # Key: a service instance name. Value: its TXT strings.
         self._ended: dict[str, None] = {}
 
     def answer(self, reader: Reader) -> None:
@@ -285,7 +294,10 @@ def _endpoint_id(owner: str) -> EndpointId | None:
 
 
 def _read_texts(texts: Sequence[bytes]) -> tuple[tuple[str, ...], tuple[bytes, ...] | None]:
-    """Parse TXT strings into (relay URLs, topic tags): at most one URL, and None if tags are absent."""
+    """Parse TXT strings into (relay URLs, topic tags).
+
+    Only the first relay URL is kept. The tags are None if the record has no tag field.
+    """
     urls = (text.removeprefix(_RELAY_KEY) for text in texts if text.startswith(_RELAY_KEY))
     relay = next((url.decode("latin-1") for url in urls), "")
     lists = [text.removeprefix(_TAGS_KEY) for text in texts if text.startswith(_TAGS_KEY)]
@@ -298,7 +310,10 @@ def _wanted_tag(salt: bytes, endpoint_id: EndpointId) -> bytes:
 
 
 def _read_wanted(reader: Reader) -> tuple[bytes, ...]:
-    """Read the salt and endpoint hashes from a query's TXT record; empty if it is not our extension."""
+    """Read the TXT record in which an mDNS query lists the endpoints that it is looking for.
+
+    Returns the salt followed by the hashed endpoint ids. Any other record gives an empty tuple.
+    """
     with suppress(DecodeError):
         name, type_, _, _, size = reader.head()
         if (name, type_) == (_SERVICE, TYPE_TXT):

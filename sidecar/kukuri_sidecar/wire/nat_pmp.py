@@ -47,9 +47,9 @@ Response = Refusal | ExternalAddress | NatPmpMapping
 
 
 def encode_request(port: int, lifetime_s: int, wanted_port: int) -> bytes:
-    """Return a request to forward UDP to our ``port``.
+    """Encode a request to map the router's UDP port ``wanted_port`` to our ``port``.
 
-    With 0 for both other arguments it deletes the mapping (RFC 6886 section 3.4).
+    To delete the mapping, pass 0 for ``lifetime_s`` and ``wanted_port`` (RFC 6886 section 3.4).
     """
     return _REQUEST.pack(VERSION, _MAP_UDP, 0, port, wanted_port, lifetime_s)
 

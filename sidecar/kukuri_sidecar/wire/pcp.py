@@ -20,7 +20,8 @@ _IS_RESPONSE = 0x80
 _REQUEST = struct.Struct("!BBHI16s")
 # Response header fields: version, opcode, reserved, result code, lifetime, epoch, reserved.
 _RESPONSE = struct.Struct("!BBBBII12s")
-_MAP = struct.Struct("!12sB3xHH16s")  # nonce, protocol, internal port, external port, external address
+# MAP payload fields: nonce, protocol, internal port, external port, external address.
+_MAP = struct.Struct("!12sB3xHH16s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +36,10 @@ class PcpMapping:
 
 
 def encode_request(own_host: str, port: int, nonce: bytes, lifetime_s: int, wanted: SocketAddr) -> bytes:
-    """Return a request to forward UDP from ``wanted`` to our ``port``.
+    """Encode a PCP request to map the external UDP address ``wanted`` to our ``port``.
 
-    The router chooses the host or port that is 0 in ``wanted``. ``own_host`` is the IPv4 address from which
-    the request is sent. A lifetime of 0 deletes the mapping.
+    A zero host or port in ``wanted`` leaves that choice to the router. ``own_host`` is the request's IPv4
+    source address. A lifetime of 0 deletes the mapping.
     """
     header = _REQUEST.pack(VERSION, MAP, 0, lifetime_s, _packed(own_host))
     return header + _MAP.pack(nonce, UDP, port, wanted.port, _packed(wanted.host))

@@ -1,7 +1,7 @@
-"""Peer data: the addresses that gossip peers tell each other, opaque bytes inside the gossip messages.
+"""Codec for peer data, the opaque field in gossip messages that carries a peer's addresses.
 
-The encoding is iroh-gossip's ``AddrInfo`` in postcard (src/net.rs:903-934). iroh-gossip ignores bytes after
-it and forwards them unchanged, so extensions can stand there.
+The encoding is iroh-gossip's ``AddrInfo`` in postcard (src/net.rs:903-934). iroh-gossip forwards any trailing
+bytes without reading them, so we append our extensions there.
 """
 
 from __future__ import annotations

@@ -5,9 +5,9 @@
      8  timestamp, big-endian microseconds since 1970
      n  DNS message, at most 1,000 bytes
 
-So a packet can be stored in the DHT as a mutable item. The HTTP body of a pkarr relay is a packet without the
-key. Sources: the pkarr design documents; iroh 1.0.3 iroh-dns/src/pkarr.rs. The design of pkarr relays says
-"less than 1000" but also "413 above 1072", so 1,000 bytes are allowed.
+This layout lets the DHT store a packet as a mutable item. A pkarr relay's HTTP body is the packet without its
+key. The relay specification is inconsistent about a DNS message of exactly 1,000 bytes, so we accept that
+size. Sources: the pkarr design documents; iroh 1.0.3 iroh-dns/src/pkarr.rs.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class SignedPacket(NamedTuple):
         return self.signature + self.timestamp_us.to_bytes(_TIMESTAMP_BYTES, "big") + self.dns
 
     def to_item(self) -> MutableItem:
-        """Return the packet as the DHT stores it. Raises LocalProtocolError above ``MAX_DNS_BYTES``."""
+        """Convert the packet to a BEP 44 item. Raises LocalProtocolError if it is too large for the DHT."""
         value = _value(self.dns)
         if len(value) > MAX_VALUE_BYTES:
             raise LocalProtocolError(f"the DHT takes no DNS message of {len(self.dns)} bytes")
@@ -90,7 +90,7 @@ def parse_key(text: str) -> EndpointId:
 
 
 def packet_from_item(item: MutableItem) -> SignedPacket:
-    """Return the packet that an item holds. Call ``item.is_genuine()`` first.
+    """Convert a BEP 44 item to a pkarr packet. The caller must verify the item's signature first.
 
     Raises DecodeError("pkarr") if the item has a salt or its value is not a byte string.
     """

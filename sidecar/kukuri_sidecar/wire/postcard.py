@@ -1,8 +1,8 @@
 """Readers and writers for postcard 1.x, the serde format of iroh's tickets and gossip messages.
 
 A reader takes ``(buffer, offset)`` and returns ``(value, next offset)``. It raises only
-DecodeError("postcard"), which the calling codec renames. Integers wider than 8 bits are LEB128 varints; as in
-Rust, a longer form than necessary is accepted. Source: the postcard wire format specification.
+DecodeError("postcard"), which the calling codec re-raises under its own name. Integers wider than 8 bits are
+LEB128 varints. Overlong varints are accepted, as in Rust. Source: the postcard wire format specification.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ def encode_varint(value: int) -> bytes:
 
 
 def read_varint(buffer: bytes, offset: int, bits: int = U64_BITS) -> tuple[int, int]:
-    """Read an unsigned integer of ``bits`` width: u16 takes at most 3 bytes, u64 10; overflow is refused."""
+    """Read an unsigned varint. Raises DecodeError if the value does not fit into ``bits`` bits.
+
+    A u16 takes at most 3 bytes, and a u64 at most 10.
+    """
     value = shift = 0
     end = offset + (bits + 6) // 7
     for byte in buffer[offset:end]:
@@ -106,13 +109,13 @@ def encode_option_bytes(data: bytes | None) -> bytes:
 
 
 def read_option(buffer: bytes, offset: int, item: Reader[T]) -> tuple[T | None, int]:
-    """Read ``00`` (None) or ``01`` and an item."""
+    """Read a Rust ``Option``: the byte 0 for None, or the byte 1 followed by the value."""
     tag, offset = read_tag(buffer, offset, 2)
     return item(buffer, offset) if tag else (None, offset)
 
 
 def read_option_bytes(buffer: bytes, offset: int) -> tuple[bytes | None, int]:
-    """Read an option of length-prefixed bytes."""
+    """Read a Rust ``Option<Vec<u8>>``."""
     return read_option(buffer, offset, read_bytes)
 
 
@@ -138,7 +141,7 @@ def encode_socket_addr(addr: SocketAddr) -> bytes:
 
 
 def read_socket_addr(buffer: bytes, offset: int) -> tuple[SocketAddr, int]:
-    """Read serde's form of ``std::net::SocketAddr``; any port, 0 included."""
+    """Read a postcard-encoded ``std::net::SocketAddr``. Port 0 is accepted."""
     tag, offset = read_tag(buffer, offset, 2)
     packed, offset = read_exact(buffer, offset, _IPV6_BYTES if tag else _IPV4_BYTES)
     port, offset = read_u16(buffer, offset)

@@ -141,9 +141,10 @@ Frame = (
 
 
 def answer(challenge: bytes, secret: SecretKey, url: str | None = None) -> bytes:
-    """Return the ClientAuth frame. ``url`` is the relay's canonical URL in version 3, None in version 2.
+    """Sign the relay's challenge and return the ClientAuth frame.
 
-    It signs a hash of the challenge, so a relay cannot obtain a signature of bytes that it chose.
+    ``url`` is the relay's canonical URL in protocol version 3, and None in version 2. We sign a hash of the
+    challenge, so that a relay cannot make us sign arbitrary bytes.
     """
     signature = secret.sign(_signed(challenge, url))
     return bytes((FrameType.CLIENT_AUTH,)) + secret.endpoint_id + encode_bytes(signature)
@@ -190,7 +191,7 @@ def encode_pong(data: bytes) -> bytes:
 
 
 def encode_status(status: Status) -> bytes:
-    """Return a frame with the state of a connection."""
+    """Encode the frame in which a relay tells a client whether its connection is healthy."""
     return bytes((FrameType.STATUS, status))
 
 

@@ -1,10 +1,10 @@
-"""The infohash under which members of a topic announce themselves in the DHT, scheme ``announce``.
+"""Derives the infohash under which the members of a topic announce themselves in the DHT.
 
     SHA-1( "kukuri-sidecar/rendezvous/announce/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
 
-``proof`` is SHA-512(secret)[:32] when the topic has a secret, else 32 zero bytes. The infohash changes every
-epoch of six hours, so an observer of the DHT who does not know the topic can neither identify nor track it.
-The format is our own.
+``proof`` is SHA-512(secret)[:32], or 32 zero bytes if the topic has no secret. An epoch lasts six hours. The
+infohash changes with each epoch, so outsiders can neither identify nor track the topic. This is our own
+format, used by the rendezvous scheme ``announce``.
 """
 
 from __future__ import annotations

@@ -20,15 +20,18 @@ from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 from kukuri_sidecar.wire.rendezvous_key import key_material
 
-# A roster lists only as many members as one join attempt contacts, because each stale entry costs every
-# reader an address lookup.
+# Limit on the members in a topic's DHT record. A joining node contacts only this many peers per attempt, and
+# each stale member costs it an address lookup.
 MAX_MEMBERS = 4
 _CONTEXT = b"kukuri-sidecar/rendezvous/roster/1\x00"
 
 
 @dataclass(frozen=True, slots=True)
 class RosterKeys:
-    """A roster's keys: ``owner`` signs the DHT item; its value is encrypted to the key made from ``seed``."""
+    """The keys of a topic's member list in the DHT.
+
+    ``owner`` signs the DHT item. The encryption key is derived from ``seed``.
+    """
 
     owner: SecretKey
     seed: bytes = field(repr=False)

@@ -1,8 +1,8 @@
-"""Parser for the texts by which users name a peer: endpoint ids, ``<id>@host:port`` and iroh tickets.
+"""Parses the peer strings that users enter: endpoint ids, ``<id>@host:port`` and iroh tickets.
 
-Each DecodeError names the invalid part: ``endpoint_id``, ``address`` or ``ticket`` (the ``segment`` of the
-RPC error ``invalid_peer``). Only the syntax of an id is checked; ``keys.is_valid_endpoint_id`` tells whether
-it is a public key.
+Each DecodeError names the invalid part: ``endpoint_id``, ``address`` or ``ticket``. The RPC error
+``invalid_peer`` reports that name in its ``segment`` field. Ids are checked only for syntax; use
+``keys.is_valid_endpoint_id`` to validate the public key.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kukuri_sidecar.wire.postcard import (
 )
 
 TICKET_PREFIX = "endpoint"
-# This length allows 300 addresses. A ticket with two relays and 20 addresses has 800 characters.
+# Limit on a ticket's length, enough for 300 addresses. Two relays and 20 addresses take 800 characters.
 MAX_TICKET_CHARS = 4_096
 
 _VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
@@ -32,9 +32,9 @@ _HEX_CHARS = 2 * ID_BYTES
 
 
 def parse_endpoint_id(text: str) -> EndpointId:
-    """Parse 64 lower-case hex digits or 52 base32 characters of any case; else DecodeError("endpoint_id").
+    """Parse an endpoint id. Raises DecodeError("endpoint_id") if it is malformed.
 
-    iroh has the same rules: 64 characters are hex, upper-case hex is refused, anything else is base32.
+    As in iroh, an id is either 64 lower-case hex digits or 52 case-insensitive base32 characters.
     """
     if len(text) == _HEX_CHARS:
         return EndpointId.from_hex(text)
@@ -79,11 +79,13 @@ def encode_ticket(addr: EndpointAddr) -> str:
 
 
 def decode_ticket(text: str) -> EndpointAddr:
-    """Parse an iroh ticket: ``endpoint``, then base32 of any case. Raises DecodeError("ticket").
+    """Parse an iroh ticket: the prefix ``endpoint`` and case-insensitive base32.
 
-    As in iroh, bytes after the address list are ignored, and addresses may be unsorted or repeated. Unusable
-    relay URLs are left out. A custom address ends the list: custom addresses sort last, and their encoding
-    changed between iroh 1.0.3 and 1.2 (iroh #4465), so what follows one cannot be read safely.
+    As in iroh, trailing bytes are ignored, and addresses may be unsorted or repeated. Unusable relay URLs are
+    skipped. Raises DecodeError("ticket").
+
+    Parsing stops at the first custom transport address, because its encoding changed between iroh 1.0.3 and
+    1.2 (iroh #4465). iroh sorts those addresses last, so no IP address or relay is lost.
     """
     if len(text) > MAX_TICKET_CHARS:
         raise DecodeError("ticket", MAX_TICKET_CHARS, f"more than {MAX_TICKET_CHARS} characters")

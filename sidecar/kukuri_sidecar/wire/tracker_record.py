@@ -1,8 +1,7 @@
 """DHT records by which topic members find each other, as in the Rust crate distributed-topic-tracker 0.3.
 
-A slot is one Unix minute of one topic: a BEP 44 item whose signing key every member derives from the topic.
-All records of a slot have the highest possible seq, so none is newer than another, and each DHT node decides
-which one it keeps.
+Each topic has one BEP 44 item per Unix minute, called a slot. Every member can derive the slot's signing key
+from the topic. All writers use the highest possible seq, so each DHT node decides which record to keep.
 
     item value   length u32 LE | sealed record | sealed one-time seed[88]   (both sealed as in ``hpke``)
     record       topic[32] | minute u64 LE | publisher[32] | content | Ed25519 of all before[64]
@@ -52,7 +51,7 @@ class Slot:
     """The key that signs the DHT item. Everybody who knows the topic can derive this key."""
     salt: bytes
     seed: bytes = field(repr=False)
-    """Seed of the Ed25519 key that records are encrypted for; derived from the topic's secret."""
+    """The seed of the Ed25519 key used to encrypt the records. It is derived from the topic's secret."""
 
 
 class TrackerRecord(NamedTuple):
@@ -66,7 +65,8 @@ class TrackerRecord(NamedTuple):
 def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
     """Derive a topic's keys for one minute (Unix seconds // 60). A ``secret`` of None is treated as empty.
 
-    The minute is little-endian in some keys and big-endian in others, as in the crate.
+    Some keys hash the minute as little-endian and others as big-endian, to match the Rust crate
+    distributed-topic-tracker.
     """
     little = minute.to_bytes(8, "little")
     proof = _sha512(secret or b"")
@@ -82,7 +82,7 @@ def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
 def sign_record(
     slot: Slot, publisher: SecretKey, peers: Sequence[EndpointId], hashes: Sequence[bytes]
 ) -> bytes:
-    """Return the signed record, with the first five of ``peers`` and of ``hashes``."""
+    """Encode and sign a record. Only the first five peers and the first five message hashes are included."""
     signed = _HEAD.pack(slot.topic_id, slot.minute, publisher.endpoint_id) + b"".join(
         b"".join(ids[:count]).ljust(ID_BYTES * count, b"\x00")
         for ids, count in ((peers, MAX_RECORD_PEERS), (hashes, MAX_MESSAGE_HASHES))
@@ -91,10 +91,10 @@ def sign_record(
 
 
 def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
-    """Parse a decrypted record. Raises DecodeError("tracker_record") for a wrong slot or signature.
+    """Parse and verify a decrypted record, skipping peers with invalid ids.
 
-    Applications of the crate may store other content. Content too short for peers and hashes counts as empty.
-    Peers with an invalid id are left out.
+    Other applications may store custom content in a record. If the content is too short, the result has no
+    peers and no hashes. Raises DecodeError("tracker_record") for a wrong topic, minute or signature.
     """
     if len(data) < _HEAD.size + SIGNATURE_BYTES:
         raise _bad(len(data), "too short")
@@ -116,7 +116,7 @@ def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
 
 
 def seal_record(slot: Slot, record: bytes, randomness: bytes) -> bytes:
-    """Encrypt a signed record for the slot; ``randomness`` is SEAL_RANDOM_BYTES of fresh secret bytes."""
+    """Encrypt a signed record with ``slot``'s key. Pass SEAL_RANDOM_BYTES fresh, secret random bytes."""
     size = hpke.KEY_BYTES
     one_time, first, second = (randomness[i : i + size] for i in range(0, SEAL_RANDOM_BYTES, size))
     sealed = hpke.seal(one_time, record, first)
@@ -145,7 +145,7 @@ def record_item(slot: Slot, sealed: bytes) -> MutableItem:
 
 
 def record_in(slot: Slot, item: MutableItem) -> TrackerRecord:
-    """Decrypt, verify and parse the record in a slot's item. Raises DecodeError if there is none."""
+    """Decrypt, verify and parse the record in a DHT item. Raises DecodeError if any step fails."""
     try:
         sealed = bencode.decode(item.value)
     except DecodeError as error:

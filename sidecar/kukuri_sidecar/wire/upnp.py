@@ -38,7 +38,7 @@ class UpnpService:
 
 
 def encode_search(target: str) -> bytes:
-    """Return a multicast search for devices of type ``target``, which answer within a second."""
+    """Encode an SSDP search that asks devices of type ``target`` to answer within one second."""
     lines = (
         "M-SEARCH * HTTP/1.1",
         f"HOST: {GROUP[0]}:{GROUP[1]}",
@@ -64,9 +64,9 @@ def decode_search_answer(data: bytes, sender: str) -> str:
 
 
 def decode_description(data: bytes, location: str) -> tuple[UpnpService, ...]:
-    """Return the services that can map ports. Raises DecodeError("upnp").
+    """Parse a device description and return its port mapping services. Raises DecodeError("upnp").
 
-    Services on another host than the description itself are left out.
+    A service is skipped unless it is on the same host as the description's URL, ``location``.
     """
     host = urlsplit(location).hostname or ""
     base, found = location, []

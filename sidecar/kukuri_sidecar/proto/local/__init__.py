@@ -1,4 +1,4 @@
-"""Discovery of iroh nodes on the local network by multicast DNS, timed like the Rust crate swarm-discovery.
+"""Discovers iroh nodes on the local network by mDNS, with the timing of the Rust crate swarm-discovery.
 
 This package does no I/O. ``wire.local_record`` has the message format.
 

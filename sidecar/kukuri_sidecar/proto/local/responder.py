@@ -34,16 +34,17 @@ from kukuri_sidecar.wire.local_record import (
 TAU_S = 0.7  # Initial query interval, as in ``Discoverer::new_interactive`` of the swarm-discovery crate.
 # Once this many nodes have answered a query, the others stay silent (swarm-discovery's ``ceil(tau * phi)``).
 ENOUGH_ANSWERS = 2
-# Answers are delayed at random so that about ``ENOUGH_ANSWERS`` nodes answer within this time
-# (swarm-discovery's RESPONSE_DELAY).
+# Nodes spread their mDNS answers with random delays. About ``ENOUGH_ANSWERS`` answers fall into each interval
+# of this length (swarm-discovery's RESPONSE_DELAY).
 ANSWER_DELAY_S = 0.1
 LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
 # After answering a query, a node adds a delay to its next answer so that other nodes get a turn. That delay
 # is at most this multiple of ``ANSWER_DELAY_S``.
 MAX_EXTRA_DELAYS = 10
-# An unanswered first query is repeated after this long, well past the 0.1 s in which iroh nodes answer.
+# An unanswered initial mDNS query is repeated after this long. iroh nodes normally answer within 0.1 s.
 REPEAT_S = 0.25
-WANTED_S = 3.0  # When an endpoint is looked up, our mDNS queries keep asking for it for this long.
+# Duration of an endpoint lookup. All mDNS queries that we send during this time ask for that endpoint.
+WANTED_S = 3.0
 REST_S = 40.0  # The query interval backs off up to this value, which is a third of our record's TTL.
 MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess messages are dropped unparsed.
 MESSAGES_BURST = 64.0
@@ -66,9 +67,12 @@ class AnnounceRecord(Struct, frozen=True):
 
 
 class Look(Struct, frozen=True):
-    """Send an mDNS query soon and reset the query backoff, to find an endpoint or after a network change."""
+    """Requests an mDNS query soon and resets the query backoff.
 
-    # The endpoint to look up. If it is a sidecar, it answers even when enough other nodes have answered.
+    Use it to look up an endpoint, or after a network change.
+    """
+
+    # The endpoint to look up. A sidecar never suppresses its answer to a query that names it.
     wanted: EndpointId | None = None
 
 
@@ -113,7 +117,7 @@ class LocalCounters:
 class LocalCore:
     """The sans-IO state machine of mDNS discovery; implements ``proto.core.Core``.
 
-    The first deadline is due immediately, and handling it sends the first query.
+    The first call to ``on_deadline`` is due immediately and sends the first query.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -129,9 +133,10 @@ class LocalCore:
         self._repeat_at = inf  # Our last query is repeated at this time if it is still unanswered.
         # Our answer to the pending query is due at this time, which is inf if no query is pending.
         self._answer_at = inf
-        # Maps each endpoint being looked up to the time at which our queries stop asking for it.
+        # Key: an endpoint that we are looking up. Value: the time at which that lookup expires.
         self._wanted: dict[EndpointId, float] = {}
-        # Address families in which to answer the pending query: True is IPv6, False IPv4, None both.
+        # The address families on which to send our pending answer, as an ordered set. A key is True for IPv6,
+        # False for IPv4, or None for both.
         self._families: dict[bool | None, None] = {}
         self._heard: dict[EndpointId, None] = {}  # Endpoints that have answered the latest query.
         self._extra_delay_s = 0.0
@@ -190,10 +195,10 @@ class LocalCore:
             if now >= self._told_at + TAU_S:
                 self._open_question(None, now)
             else:
-                # We have just sent our record, so do not answer our own query. Nodes stay silent once they
-                # have seen enough answers, and a duplicate from us could displace another node's answer.
+                # Do not answer our own query, because we have just announced our record. A needless answer
+                # from us could make another node suppress its answer.
                 self._close_question(now)
-        # Removing records shortens the lifetime of the rest (see ``_life_s``), so more may expire in turn.
+        # The record lifetime shrinks with the size of the cache, so one expiry can trigger further expiries.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
@@ -267,7 +272,8 @@ class LocalCore:
     def _patience_s(self) -> float:
         """Return how long to delay our answer, so that other nodes can answer first.
 
-        Unlike swarm-discovery, we use no delay when there are so few nodes that all of them have to answer.
+        With at most ``ENOUGH_ANSWERS`` nodes, every node must answer anyway. We then skip the delay, unlike
+        the crate swarm-discovery.
         """
         nodes = len(self.cache) + 1
         if nodes <= ENOUGH_ANSWERS:

@@ -17,15 +17,18 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-# The relay remembers up to this many peers that a client has sent to, and notifies them when the client
-# leaves.
+# When a client leaves, the relay notifies the peers that it sent datagrams to. This is the limit on such
+# peers per client.
 MAX_PARTNERS = 1_024
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
 
 
 class SendToClient(Struct, frozen=True):
-    """Tells the caller to send ``message`` to a client. A datagram may be dropped if the client is slow."""
+    """Tells the caller to send ``message`` to a client.
+
+    If ``is_datagram`` is set, the caller may drop the message when the client is slow.
+    """
 
     to: Hashable
     message: bytes
@@ -72,7 +75,7 @@ class RelayTable:
     def opened(self, connection: Hashable, urls: Sequence[str] = ()) -> list[Effect]:
         """Send a challenge to a new connection, or refuse it if the relay is full.
 
-        ``urls`` are this relay's canonical URLs, one of which a protocol version 3 client must sign. Pass no
+        ``urls`` are this relay's canonical URLs. A protocol version 3 client must sign one of them. Pass no
         URLs for a version 2 client.
         """
         if len(self._clients) >= self._max_clients:
@@ -82,7 +85,7 @@ class RelayTable:
         return [SendToClient(connection, wire.encode_challenge(challenge))]
 
     def receive(self, connection: Hashable, message: bytes) -> list[Effect]:
-        """Handle a client's authentication, datagrams or ping. Disconnect it if it violates the protocol."""
+        """Handle one message from a client. A protocol violation closes the client's connection."""
         client = self._clients.get(connection)
         if client is None:
             return []
