@@ -63,12 +63,12 @@ def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
     ips = {address.ip for link in links for address in link.addresses}
     ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}
     usable = {ip for ip in ips if not ip.is_link_local} or {ip for ip in ips if ip.version == 4}
-    private = {ip.packed[:8] for ip in usable if ip.version == 6 and not _shows_hardware(ip.packed)}
-    usable = {ip for ip in usable if ip.packed[:8] not in private or not _shows_hardware(ip.packed)}
+    private = {ip.packed[:8] for ip in usable if ip.version == 6 and not _embeds_mac(ip.packed)}
+    usable = {ip for ip in usable if ip.packed[:8] not in private or not _embeds_mac(ip.packed)}
     return tuple(str(ip) for ip in sorted(usable, key=lambda ip: (ip.version, ip.packed)))
 
 
-def _shows_hardware(ip: bytes) -> bool:
+def _embeds_mac(ip: bytes) -> bool:
     """Return whether an IPv6 address embeds a MAC address (modified EUI-64, RFC 4291 appendix A)."""
     return ip[11:13] == b"\xff\xfe"
 

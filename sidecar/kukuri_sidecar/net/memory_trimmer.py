@@ -31,30 +31,30 @@ class MemoryTrimmer:
         self._release = release or _release
         self._least = inf
         self._left = 0.0  # bytes still in use after the last attempt to release memory
-        self._look_at = self._search_at = -inf
+        self._check_at = self._collect_at = -inf
         self._pause_s = LOOK_S
 
     def look(self, now: float) -> None:
         """Check memory usage, at most once per ``LOOK_S``, and release memory if usage has grown."""
-        if now < self._look_at:
+        if now < self._check_at:
             return
-        self._look_at = now + LOOK_S
+        self._check_at = now + LOOK_S
         used = self._used()
         if used is None:  # this system does not report memory usage, so stop checking
-            self._look_at = inf
+            self._check_at = inf
             return
         if used > self._least + SPARE_BYTES:
             if used > self._left + SPARE_BYTES:
                 # Memory usage is still growing. Trim the heap now, but postpone the slow garbage collection
                 # until the next check.
-                self._search_at = now + LOOK_S
-            is_thorough = now >= self._search_at
+                self._collect_at = now + LOOK_S
+            is_thorough = now >= self._collect_at
             self._release(is_thorough)
             self._left = self._used() or used
             if is_thorough:
                 was_worth_it = self._left <= used - SPARE_BYTES // 4
                 self._pause_s = LOOK_S if was_worth_it else min(MAX_PAUSE_S, 2 * self._pause_s)
-                self._search_at = now + self._pause_s
+                self._collect_at = now + self._pause_s
             used = int(self._left)
         self._least = min(self._least, used)
 

@@ -22,7 +22,7 @@ class MovableTimer:
     def __init__(self) -> None:
         self.at = inf  # the monotonic time at which the timer will fire, or last fired
         # The function that reschedules the timer; None while the timer is not waiting.
-        self._book: Callable[[float], None] | None = None
+        self._reschedule: Callable[[float], None] | None = None
 
     async def serve(self, due: Callable[[], float], ring: Callable[[float], None]) -> None:
         """Run the timer until cancelled.
@@ -42,9 +42,9 @@ class MovableTimer:
 
         A postponement of at most ``SLACK_S`` is ignored, so the timer may fire that much too early.
         """
-        if not self.at <= at <= self.at + SLACK_S and self._book is not None:
+        if not self.at <= at <= self.at + SLACK_S and self._reschedule is not None:
             self.at = at
-            self._book(at)
+            self._reschedule(at)
 
     async def _serve_on(
         self, loop: asyncio.AbstractEventLoop, due: Callable[[], float], ring: Callable[[float], None]
@@ -52,7 +52,7 @@ class MovableTimer:
         broken = loop.create_future()
         timer: asyncio.TimerHandle | None = None
 
-        def book(at: float) -> None:
+        def reschedule(at: float) -> None:
             nonlocal timer
             if timer is not None:
                 timer.cancel()
@@ -60,7 +60,7 @@ class MovableTimer:
 
         def call() -> None:
             nonlocal timer
-            timer = self._book = None
+            timer = self._reschedule = None
             try:
                 ring(loop.time())
                 self.at = due()
@@ -70,16 +70,16 @@ class MovableTimer:
                     raise
                 broken.set_exception(exc)
             else:
-                self._book = book
-                book(self.at)
+                self._reschedule = reschedule
+                reschedule(self.at)
 
         self.at = due()
-        self._book = book
-        book(self.at)
+        self._reschedule = reschedule
+        reschedule(self.at)
         try:
             await broken
         finally:
-            self._book = None
+            self._reschedule = None
             if timer is not None:
                 timer.cancel()
 
@@ -88,12 +88,12 @@ class MovableTimer:
             self.at = due()
             with anyio.CancelScope(deadline=self.at) as scope:
 
-                def book(at: float, scope: anyio.CancelScope = scope) -> None:
+                def reschedule(at: float, scope: anyio.CancelScope = scope) -> None:
                     scope.deadline = at
 
-                self._book = book
+                self._reschedule = reschedule
                 try:
                     await anyio.sleep_forever()
                 finally:
-                    self._book = None
+                    self._reschedule = None
             ring(anyio.current_time())

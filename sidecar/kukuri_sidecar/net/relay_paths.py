@@ -75,7 +75,7 @@ class RelayPaths:
         self._changed = changed
         # The relay connections and the cancel scopes of their tasks, both keyed by canonical relay URL.
         self._links: dict[str, RelayLink] = {}
-        self._lives: dict[str, anyio.CancelScope] = {}
+        self._cancel_scopes: dict[str, anyio.CancelScope] = {}
         self._paths: dict[SocketAddr, tuple[str, EndpointId]] = {}
         self._openings = TokenBucket(OPENINGS_PER_S, OPENING_BURST)
         self._tasks: TaskGroup | None = None
@@ -101,7 +101,7 @@ class RelayPaths:
                 return None
             if not is_among(key, self.kept) and not self._openings.take(anyio.current_time()):
                 return None
-            if len(self._links) >= MAX_LINKS and not self._leave_one():
+            if len(self._links) >= MAX_LINKS and not self._evict_one():
                 return None
             link = self._links[key] = RelayLink(
                 url,
@@ -112,7 +112,7 @@ class RelayPaths:
                 receive=self._receive,
                 changed=lambda _: self._changed(),
             )
-            self._lives[key] = scope = anyio.CancelScope()
+            self._cancel_scopes[key] = scope = anyio.CancelScope()
             self._tasks.start_soon(self._live, link, scope)
         elif not link.is_served:
             link.hurry()
@@ -223,7 +223,7 @@ class RelayPaths:
             if not is_among(key, self.kept) and now >= link.used_at + IDLE_S:
                 self._leave(key)
 
-    def _leave_one(self) -> bool:
+    def _evict_one(self) -> bool:
         """Evict the least recently used relay, skipping relays that are connected or pinned.
 
         Returns False if no relay can be evicted.
@@ -238,4 +238,4 @@ class RelayPaths:
 
     def _leave(self, key: str) -> None:
         del self._links[key]
-        self._lives.pop(key).cancel()
+        self._cancel_scopes.pop(key).cancel()

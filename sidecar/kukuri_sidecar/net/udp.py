@@ -48,7 +48,7 @@ _CANNOT_SEGMENT = frozenset({errno.EIO, errno.EINVAL, errno.EOPNOTSUPP, errno.EN
 _FULL = frozenset({errno.EAGAIN, errno.EWOULDBLOCK, errno.EINTR, errno.ENOBUFS})
 # Bind errors that mean IPv6 is disabled, or that not even loopback has an IPv6 address.
 _NO_IPV6 = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL})
-_NO_WAY = frozenset(
+_UNREACHABLE = frozenset(
     {
         # There is no route to the destination.
         *(errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.ENETDOWN),
@@ -101,7 +101,7 @@ class UdpSocket:
             self._can_segment = self._offers(UDP_SEGMENT, 0)
             self._joins = self._offers(UDP_GRO, 1)
             if before is not None and before.address.port == bind.port and sys.platform != "win32":
-                with before._lending_port(), self._lending_port():
+                with before._sharing_port(), self._sharing_port():
                     self._socket.bind((bind.host, bind.port))
             else:
                 self._socket.bind((bind.host, bind.port))
@@ -116,7 +116,7 @@ class UdpSocket:
         self._socket.close()
 
     @contextmanager
-    def _lending_port(self) -> Iterator[None]:
+    def _sharing_port(self) -> Iterator[None]:
         """Set SO_REUSEADDR within the block, so that the old and the new socket can share a port."""
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -186,7 +186,7 @@ class UdpSocket:
     def drain(self) -> list[Datagram]:
         """Read up to ``BATCH`` datagrams without blocking. With GRO, the last read may exceed that limit."""
         if self._joins:
-            return self._read_joined()
+            return self._read_gro()
         batch: list[Datagram] = []
         receive = self._socket.recvfrom
         errors = 0
@@ -205,7 +205,7 @@ class UdpSocket:
         self._counters.receive_errors += errors
         return batch
 
-    def _read_joined(self) -> list[Datagram]:
+    def _read_gro(self) -> list[Datagram]:
         """Read a batch with GRO, where one system call may return several datagrams of one sender."""
         if sys.platform == "win32":
             raise NotImplementedError
@@ -338,7 +338,7 @@ class UdpSockets:
         v4, v6 = self._v4, self._v6
         for address, run in _runs(datagrams):
             udp = v6 if ":" in address[0] else v4
-            if udp is None or udp.send_run(run, address) in _NO_WAY:
+            if udp is None or udp.send_run(run, address) in _UNREACHABLE:
                 unreachable.append(address)
         return unreachable
 

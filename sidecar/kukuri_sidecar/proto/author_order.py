@@ -40,7 +40,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         self._held: dict[KeyT, dict[int, _Held[KeyT, ItemT]]] = {}
         # Buffered items in order of arrival, and thus of deadline. An item that is delivered early stays in
         # this queue until its deadline.
-        self._line: deque[_Held[KeyT, ItemT]] = deque()
+        self._queue: deque[_Held[KeyT, ItemT]] = deque()
         self._held_count = 0
         self._held_bytes = 0
 
@@ -61,15 +61,15 @@ class AuthorOrder(Generic[KeyT, ItemT]):
         if number < expected or number in self._held.get(key, ()):
             return [item]  # The item is late or repeats a sequence number; deliver it out of order.
         if number == expected:
-            return [item, *self._move_on(key, number + 1)]
+            return [item, *self._advance(key, number + 1)]
         held = _Held(key, number, item, size, now + HOLD_S)
         self._held.setdefault(key, {})[number] = held
-        self._line.append(held)
+        self._queue.append(held)
         self._held_count += 1
         self._held_bytes += size
         ready: list[ItemT] = []
         while self._held_count > MAX_HELD or self._held_bytes > MAX_HELD_BYTES:
-            ready += self._give_up(self._line.popleft())
+            ready += self._give_up(self._queue.popleft())
         return ready
 
     def skip(self, key: KeyT, number: int) -> list[ItemT]:
@@ -78,17 +78,17 @@ class AuthorOrder(Generic[KeyT, ItemT]):
             return []
         waiting = self._held.get(key, {})
         ready = [self._release(waiting[held]) for held in sorted(waiting) if held <= number]
-        return ready + self._move_on(key, number + 1)
+        return ready + self._advance(key, number + 1)
 
     def deadline(self) -> float:
         """Return when to call ``on_deadline`` next. The time may be earlier than needed, but never later."""
-        return self._line[0].deadline if self._line else inf
+        return self._queue[0].deadline if self._queue else inf
 
     def on_deadline(self, now: float) -> list[ItemT]:
         """Release the items whose wait for a missing predecessor has timed out. Return them in order."""
         ready: list[ItemT] = []
-        while self._line and now >= self._line[0].deadline:
-            ready += self._give_up(self._line.popleft())
+        while self._queue and now >= self._queue[0].deadline:
+            ready += self._give_up(self._queue.popleft())
         return ready
 
     def _give_up(self, held: _Held[KeyT, ItemT]) -> list[ItemT]:
@@ -98,7 +98,7 @@ class AuthorOrder(Generic[KeyT, ItemT]):
             return []  # The item was already delivered.
         return self.skip(held.key, held.number)
 
-    def _move_on(self, key: KeyT, number: int) -> list[ItemT]:
+    def _advance(self, key: KeyT, number: int) -> list[ItemT]:
         """Set the next expected sequence number, and release the buffered items that are now in sequence."""
         ready: list[ItemT] = []
         while (held := self._held.get(key, {}).get(number)) is not None:

@@ -41,11 +41,11 @@ class SendWindow:
         "_at",
         "_before_s",
         "_is_alone",
-        "_own_at",
-        "_own_s",
+        "_min_rtt_at",
+        "_min_rtt_s",
         "_rate",
+        "_saved_limit",
         "_size",
-        "_usual",
         "late_at",
         "limit",
         "watch_at",
@@ -56,9 +56,9 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = -inf  # The next round-trip measurement starts with the first write after this time.
         # The limit to restore after an overdue acknowledgement has paused writing; None if not paused.
-        self._usual: float | None = None
-        self._own_s = inf  # The path's minimum delay: the shortest time from a write to its acknowledgement.
-        self._own_at = -inf
+        self._saved_limit: float | None = None
+        self._min_rtt_s = inf  # The path's minimum delay from a write to its acknowledgement.
+        self._min_rtt_at = -inf
         self._before_s = 0.0  # The previous round-trip sample, from a write to its acknowledgement.
         self._rate = 0.0  # Delivery rate in bytes/s, measured when the path was last congested.
         self._at = 0.0
@@ -71,7 +71,7 @@ class SendWindow:
         ``before`` is the number of bytes that were already unacknowledged.
         """
         self._at, self._size, self._is_alone = now, size + before, not before
-        self.late_at = now + self._own_s + LATE_S
+        self.late_at = now + self._min_rtt_s + LATE_S
         self.watch_at = inf
 
     def hold(self) -> None:
@@ -79,12 +79,12 @@ class SendWindow:
 
         The path may have become slow, in which case further writes would quickly fill its queue.
         """
-        self._usual, self.limit, self.late_at = self.limit, 0, inf
+        self._saved_limit, self.limit, self.late_at = self.limit, 0, inf
 
     def forget(self) -> None:
         """Abandon the current round-trip measurement, because its write will never be acknowledged."""
-        if self._usual is not None:
-            self.limit, self._usual = self._usual, None
+        if self._saved_limit is not None:
+            self.limit, self._saved_limit = self._saved_limit, None
         self.late_at, self.watch_at = inf, -inf
 
     def acknowledged(self, now: float) -> None:
@@ -93,18 +93,18 @@ class SendWindow:
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
         # Resume writing if we paused for this acknowledgement. It may be late only because of a lost packet.
-        if self._usual is not None:
+        if self._saved_limit is not None:
             self._rate = self._size / took_s
-            self.limit, self._usual = min(self._usual, self._fitting()), None
+            self.limit, self._saved_limit = min(self._saved_limit, self._fitting()), None
         is_proof = self._is_alone and self.limit == 0
-        if took_s <= self._own_s or is_proof:
-            self._own_s, self._own_at = took_s, now
+        if took_s <= self._min_rtt_s or is_proof:
+            self._min_rtt_s, self._min_rtt_at = took_s, now
         least_s, self._before_s = min(took_s, self._before_s), took_s
-        if least_s > self._own_s + STANDING_S:
+        if least_s > self._min_rtt_s + STANDING_S:
             self._rate = self._size / took_s
             # If the minimum delay estimate has expired, set the limit to 0. That drains the queue, so the
             # next write measures the delay of an empty path.
-            self.limit = 0 if now >= self._own_at + TRUST_S else self._fitting()
+            self.limit = 0 if now >= self._min_rtt_at + TRUST_S else self._fitting()
         elif is_proof:
             self.limit = self._fitting()
         elif self.limit:
@@ -113,4 +113,4 @@ class SendWindow:
                 self.limit = inf
 
     def _fitting(self) -> float:
-        return max(FLOOR_BYTES, self._rate * (self._own_s + SLACK_S))
+        return max(FLOOR_BYTES, self._rate * (self._min_rtt_s + SLACK_S))

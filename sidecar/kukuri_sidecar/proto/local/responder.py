@@ -128,7 +128,7 @@ class LocalCore:
         self._rate = TokenBucket(MESSAGES_PER_S, MESSAGES_BURST)
         self._answer: bytes | None = None  # Our encoded record, with which we answer queries.
         self._pause_s = TAU_S
-        self._asked_at = self._told_at = -inf
+        self._asked_at = self._announced_at = -inf
         self._ask_at = -inf  # Our next query is due at this time. A query from another node postpones it.
         self._repeat_at = inf  # Our last query is repeated at this time if it is still unanswered.
         # Our answer to the pending query is due at this time, which is inf if no query is pending.
@@ -160,7 +160,7 @@ class LocalCore:
                 self._ask_at = min(self._ask_at, max(now, self._asked_at + TAU_S))
             case Introduce():
                 self._must_answer = True
-                self._open_question(None, now)
+                self._schedule_answer(None, now)
             case _:
                 assert_never(event)
         return []
@@ -177,10 +177,10 @@ class LocalCore:
                 families = [None] if None in self._families else list(self._families)
                 out += [SendMulticast(self._answer, family) for family in families]
                 self.counters.answers += len(families)
-                self._told_at = now
+                self._announced_at = now
                 most = min(len(self.cache) + 1, MAX_EXTRA_DELAYS * ENOUGH_ANSWERS)
                 self._extra_delay_s = ANSWER_DELAY_S * (most // ENOUGH_ANSWERS)
-            self._close_question(now)
+            self._finish_query(now)
         if now >= self._repeat_at:
             self._repeat_at = inf
             if now < self._ask_at and (self._wanted or not self._heard):
@@ -192,12 +192,12 @@ class LocalCore:
             if self._pause_s == TAU_S:
                 self._repeat_at = now + REPEAT_S
                 self._heard.clear()
-            if now >= self._told_at + TAU_S:
-                self._open_question(None, now)
+            if now >= self._announced_at + TAU_S:
+                self._schedule_answer(None, now)
             else:
                 # Do not answer our own query, because we have just announced our record. A needless answer
                 # from us could make another node suppress its answer.
-                self._close_question(now)
+                self._finish_query(now)
         # The record lifetime shrinks with the size of the cache, so one expiry can trigger further expiries.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
@@ -216,7 +216,7 @@ class LocalCore:
             self.counters.undecodable += 1
             return []
         if message.is_question:
-            self._open_question(":" in datagram.sender, now)
+            self._schedule_answer(":" in datagram.sender, now)
             if message.wants(self._own_id):
                 self._must_answer = True
                 self._answer_at = min(self._answer_at, now + LEAST_DELAY_S)
@@ -237,7 +237,7 @@ class LocalCore:
         out += [EndpointGone(peer) for peer in message.gone if self.cache.forget(peer)]
         if len(self._heard) >= ENOUGH_ANSWERS and not self._must_answer and self._answer_at < inf:
             self._extra_delay_s = max(0.0, self._extra_delay_s - ANSWER_DELAY_S)
-            self._close_question(now)
+            self._finish_query(now)
         return out
 
     def _say(self, record: LocalRecord | None, now: float) -> list[LocalEffect]:
@@ -245,9 +245,9 @@ class LocalCore:
         self._answer = None if record is None else encode_record(record)
         if self._answer is not None:
             self.counters.answers += 1
-            self._told_at = now
+            self._announced_at = now
             if self._answer_at < inf:
-                self._close_question(now)  # This announcement also answers the pending query.
+                self._finish_query(now)  # This announcement also answers the pending query.
             return [SendMulticast(self._answer)]
         return [SendMulticast(encode_goodbye(self._own_id))] if had_one else []
 
@@ -258,7 +258,7 @@ class LocalCore:
         salt = self._rng.getrandbits(8 * TAG_BYTES).to_bytes(TAG_BYTES, "big")
         return SendMulticast(encode_question(self._wanted, salt))
 
-    def _open_question(self, is_ipv6: bool | None, now: float) -> None:
+    def _schedule_answer(self, is_ipv6: bool | None, now: float) -> None:
         """Schedule our answer to an mDNS query. The answer is cancelled if enough other nodes answer first.
 
         Queries that arrive in the meantime share this answer.
@@ -266,10 +266,10 @@ class LocalCore:
         self._families[is_ipv6] = None
         if self._answer_at == inf:
             self._heard.clear()
-            self._answer_at = now + LEAST_DELAY_S + self._patience_s()
+            self._answer_at = now + LEAST_DELAY_S + self._answer_delay_s()
             self._ask_at = inf
 
-    def _patience_s(self) -> float:
+    def _answer_delay_s(self) -> float:
         """Return how long to delay our answer, so that other nodes can answer first.
 
         With at most ``ENOUGH_ANSWERS`` nodes, every node must answer anyway. We then skip the delay, unlike
@@ -280,7 +280,7 @@ class LocalCore:
             return 0.0
         return self._extra_delay_s + self._rng.random() * ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS
 
-    def _close_question(self, now: float) -> None:
+    def _finish_query(self, now: float) -> None:
         """Clear the pending answer and schedule our next query, with exponential backoff."""
         self._answer_at = inf
         self._families.clear()
