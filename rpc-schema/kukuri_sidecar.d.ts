@@ -10,13 +10,13 @@ export interface Address {
   source: "advertised" | "dht_vote" | "interface" | "port_mapping" | "relay";
 }
 
-/** Conditions for unknown peers that connect to this node. */
+/** Requirements that unknown peers must meet to connect to this node. */
 export interface AdmissionConfig {
   /** Bits of proof of work that the endpoint id of an unknown peer must have while at least 75 % of `max_peers` are connected. 0: none. Ordinary iroh nodes have no proof of work and are refused then; sidecars get one by `identity.rotate`. Default: 0. */
   pow_bits?: number;
 }
 
-/** Limits for the whole network traffic of the node, including what it does for others. */
+/** Bandwidth limits for all of the node's traffic, including traffic on behalf of other nodes. */
 export interface BandwidthConfig {
   /** Maximum upload in bytes per second, at least 8192; 0: no limit. Messages wait until they can be sent; if too many wait, `topic.publish` fails with `rate_limited`. Default: 0. */
   up_bytes_per_s?: number;
@@ -26,7 +26,7 @@ export interface BandwidthConfig {
   adaptive?: boolean;
 }
 
-/** Network traffic over the last 5 seconds, and messages held back for lack of bandwidth. */
+/** Bandwidth metrics: traffic over the last 5 seconds, and messages delayed for lack of bandwidth. */
 export interface BandwidthFigures {
   /** Bytes sent per second. */
   up_bytes_per_s: number;
@@ -38,7 +38,7 @@ export interface BandwidthFigures {
   shed: number;
 }
 
-/** The peers in `bootstrap_peers` of the configuration. */
+/** Metrics for the configured `bootstrap_peers`. */
 export interface BootstrapFigures {
   /** The configuration layer that sets `bootstrap_peers`, see `origins` of `config.get`. */
   source: "bundle" | "default" | "env" | "host" | "user";
@@ -146,7 +146,7 @@ export interface Config {
   log?: LogConfig;
 }
 
-/** The configuration in force. */
+/** The effective configuration. */
 export interface ConfigGetResult {
   /** Every configuration field with its value in force, nested as in `config.schema.json`. */
   config: Record<string, unknown>;
@@ -166,7 +166,7 @@ export interface ConfigSetParams {
   dry_run?: boolean;
 }
 
-/** What the patch has changed or, with `dry_run`, would change. */
+/** The changes that `config.set` made. With `dry_run`, the changes that it would make. */
 export interface ConfigSetResult {
   /** Dotted names of the fields whose value in force is different now. */
   changed: Array<string>;
@@ -192,7 +192,7 @@ export interface ConnectConfig {
   backoff_max_ms?: number;
 }
 
-/** Connections to peers. Two connections to the same peer count once. */
+/** Peer connection metrics. Two connections to the same peer count as one. */
 export interface ConnectionFigures {
   /** Connected peers. */
   active: number;
@@ -210,7 +210,7 @@ export interface ConnectionFigures {
   handshake_p95_ms: number | null;
 }
 
-/** The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server. */
+/** Options for BitTorrent's Mainline DHT, which finds peers and topic members without a server. */
 export interface DhtConfig {
   /** DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get a private DHT. */
   bootstrap_nodes?: Array<string>;
@@ -222,7 +222,7 @@ export interface DhtConfig {
   persist_table?: boolean;
 }
 
-/** Mainline DHT, IPv4 and IPv6 together. */
+/** Mainline DHT metrics, combined for IPv4 and IPv6. */
 export interface DhtFigures {
   /** Queries sent, one packet each. */
   queries: number;
@@ -248,7 +248,7 @@ export interface DhtFigures {
   requests_limited: number;
 }
 
-/** One check of a running `diagnostics.run` is finished. The fields are the same as in its result. */
+/** A `diagnostics.run` request has finished one check. The final response repeats this result. */
 export interface DiagnosticsResultEvent {
   type: "diagnostics.result";
   /** `id` of the `diagnostics.run` request. */
@@ -289,7 +289,7 @@ export interface DiscoveryPublishParams {
   sinks?: Array<"dht" | "local" | "pkarr" | "provider"> | null;
 }
 
-/** The result for each place. */
+/** Result of `discovery.publish`, with one outcome per destination. */
 export interface DiscoveryPublishResult {
   /** One entry per place, in the order of the params. */
   sinks: Array<SinkResult>;
@@ -307,7 +307,7 @@ export interface DiscoveryResolveParams {
   until?: "all" | "first";
 }
 
-/** What the sources report about the endpoint. Nothing proves that it is reachable there until a connection succeeds. */
+/** The addresses that discovery found for the endpoint. They are unverified until a dial succeeds. */
 export interface DiscoveryResolveResult {
   /** The endpoint that was searched for. */
   endpoint_id: string;
@@ -321,7 +321,7 @@ export interface DiscoveryResolveResult {
   source_errors: Record<string, string>;
 }
 
-/** Search for the addresses of an endpoint by DNS. */
+/** Options for looking up a peer's addresses in DNS. */
 export interface DnsConfig {
   /** Domains in which endpoint ids are looked up; the default is the public server of iroh. */
   origins?: Array<string>;
@@ -333,7 +333,7 @@ export interface DnsConfig {
   timeout_ms?: number;
 }
 
-/** `error.data` of every error. */
+/** The `error.data` member of every JSON-RPC error response. */
 export interface ErrorData {
   /** What has gone wrong. Use this field to handle errors; a kind never changes its meaning. */
   kind: ErrorKind;
@@ -343,7 +343,7 @@ export interface ErrorData {
   details: Record<string, unknown>;
 }
 
-/** The fields that every event starts with; those of its type follow in the same object. */
+/** The fields common to all events. Type-specific fields follow in the same JSON object. */
 export interface EventHeader {
   /** Number of the subscription that the event belongs to, from `events.subscribe`. */
   subscription: number;
@@ -365,7 +365,7 @@ export interface EventsSubscribeParams {
   after_seq?: number | null;
 }
 
-/** The subscription exists; its events follow this answer. */
+/** Result of `events.subscribe`. The subscription's events start after this response. */
 export interface EventsSubscribeResult {
   /** Number of the subscription, which every one of its events carries. Numbers are never reused. */
   subscription: number;
@@ -377,7 +377,7 @@ export interface EventsUnsubscribeParams {
   subscription: number;
 }
 
-/** The subscription has ended; none of its events follows this answer. */
+/** Result of `events.unsubscribe`. The subscription sends no events after this response. */
 export interface EventsUnsubscribeResult {
   /** `seq` of the last event that matched the filter; 0 if there was none. */
   last_seq: number;
@@ -385,7 +385,7 @@ export interface EventsUnsubscribeResult {
   missed: number;
 }
 
-/** Defaults and limits of topics. */
+/** Default options and limits for gossip topics. */
 export interface GossipConfig {
   /** Default of `mode` in `topic.join`: whether messages are signed. Default: "auto". */
   mode?: "auto" | "raw" | "signed";
@@ -397,7 +397,7 @@ export interface GossipConfig {
   active_view?: number;
 }
 
-/** Messages of all topics together, including topics that were left. */
+/** Gossip metrics, summed over all current and former topics. */
 export interface GossipFigures {
   /** Topics joined. */
   joins: number;
@@ -434,7 +434,7 @@ export interface HealthChangedEvent {
   changed: Record<string, "degraded" | "disabled" | "failed" | "idle" | "ok" | "starting">;
 }
 
-/** Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`, not in error. */
+/** Health of the node and its components. An inactive node without topics is healthy: it reports `idle` and `ok`. */
 export interface HealthGetResult {
   /** `ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached. */
   overall: "degraded" | "down" | "ok";
@@ -446,7 +446,7 @@ export interface HealthGetResult {
   messages: MessageHealth;
 }
 
-/** One kept message. Its signature was verified. */
+/** A message from the topic's history. Its signature has been verified. */
 export interface HistoryMessage {
   /** Id of the message, the same for all members. */
   message_id: string;
@@ -472,7 +472,7 @@ export interface HistoryParams {
   max_bytes?: number;
 }
 
-/** Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes. */
+/** Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes. */
 export interface IdentityDuplicateEvent {
   type: "identity.duplicate";
   /** The id that is used twice: ours or a peer's. */
@@ -487,7 +487,7 @@ export interface IdentityRotateParams {
   pow_bits?: number;
 }
 
-/** The node continues under a new endpoint id. */
+/** Result of `identity.rotate`: the node's new and previous endpoint ids. */
 export interface IdentityRotateResult {
   /** The new endpoint id. */
   endpoint_id: string;
@@ -511,7 +511,7 @@ export interface InitializeParams {
   config?: Config;
 }
 
-/** The node is running. Connections, peers and messages are reported by events. */
+/** Result of `initialize`. The node is now running and reports its activity through events. */
 export interface InitializeResult {
   /** Version of this API that the sidecar speaks. */
   api_version: number;
@@ -531,7 +531,7 @@ export interface InitializeResult {
   restored_topics: number;
 }
 
-/** Events were lost because the application read too slowly. Its `seq` is that of the first lost event. If `topic_id` is null, state events may be among them: read the current state with `health.get`, `peer.list` and `topic.list`. */
+/** Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`. */
 export interface LaggedEvent {
   type: "lagged";
   /** The topic of the lost events; null for events that belong to no topic. */
@@ -552,7 +552,7 @@ export interface Latency {
   last: number | null;
 }
 
-/** Usage of one limit. */
+/** How much of a limited resource is in use. */
 export interface Level {
   /** Current value. If there are several objects of the kind, such as queues, that of the fullest one. */
   used: number;
@@ -623,7 +623,7 @@ export interface LogGetResult {
   dropped: number;
 }
 
-/** One log line; equal lines in a row are one line with a count. */
+/** One log line. Consecutive identical lines are merged into one, with a repeat count. */
 export interface LogLine {
   /** Unix time of the last occurrence. */
   ts_ms: number;
@@ -637,7 +637,7 @@ export interface LogLine {
   repeated: number;
 }
 
-/** Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network. */
+/** Lookup metrics for one discovery source: `dns` servers, `pkarr` relays or the `local` network. */
 export interface LookupFigures {
   /** Queries sent: to DNS servers, to pkarr relays over HTTPS, or by multicast on the local network. */
   queries: number;
@@ -649,7 +649,7 @@ export interface LookupFigures {
   last_ok_ms: number | null;
 }
 
-/** Rate of messages, over all topics. */
+/** Message rates, summed over all topics. */
 export interface MessageHealth {
   /** Messages received per second, averaged over the last minute. */
   in_per_s_1m: number;
@@ -800,7 +800,7 @@ export interface NodeTicketParams {
   include?: "all" | "direct" | "relay";
 }
 
-/** A ticket for this node. */
+/** Result of `node.ticket`. A ticket is a string that lets others connect to this node. */
 export interface NodeTicketResult {
   /** The ticket; null if no suitable address is known yet. */
   ticket: string | null;
@@ -818,7 +818,7 @@ export interface PeerConnectParams {
   persist?: boolean;
 }
 
-/** The peer is connected, and its endpoint id was verified. */
+/** Result of `peer.connect`. The peer is connected, and its endpoint id has been verified. */
 export interface PeerConnectResult {
   /** Endpoint id of the peer. */
   endpoint_id: string;
@@ -838,13 +838,13 @@ export interface PeerDisconnectParams {
   forget?: boolean;
 }
 
-/** The connections to the peer are closed. */
+/** Result of `peer.disconnect`. All connections to the peer are now closed. */
 export interface PeerDisconnectResult {
   /** true: the peer was connected; false: there was nothing to close. */
   was_connected: boolean;
 }
 
-/** A discovery source has found addresses of a peer, or a possible member of a topic. The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done. */
+/** A discovery source has found a peer's addresses or a possible topic member. This event is informational. The sidecar automatically dials the peers that it needs. */
 export interface PeerFoundEvent {
   type: "discovery.peer_found";
   /** Endpoint id of the peer; null if only its address is known, as its id is learnt when it is dialled. */
@@ -861,7 +861,7 @@ export interface PeerFoundEvent {
   request_id: string | number | null;
 }
 
-/** Connected peers. */
+/** Summary of the connected peers in the health report. */
 export interface PeerHealth {
   /** Number of connected peers. */
   connected: number;
@@ -933,7 +933,7 @@ export interface PeerListResult {
   cursor: string | null;
 }
 
-/** Params of `peer.set`. Settings that are null or left out keep their value. */
+/** Params of `peer.set`. A null or omitted param leaves the current value unchanged. */
 export interface PeerSetParams {
   /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
   endpoint_id: string;
@@ -945,7 +945,7 @@ export interface PeerSetParams {
   weight?: number | null;
 }
 
-/** All settings of the peer, as they are now. */
+/** The peer's `blocked`, `pinned` and `weight` values after `peer.set`. */
 export interface PeerSetResult {
   /** true: every connection with the peer is refused. */
   blocked: boolean;
@@ -955,7 +955,7 @@ export interface PeerSetResult {
   weight: number;
 }
 
-/** A peer was connected or disconnected, is being dialled, or is now reached in another way. At most one such event is sent per peer and second, with the latest state. */
+/** A peer's connection state or path (direct or relayed) has changed. The event is sent at most once per second for each peer and carries the latest state. */
 export interface PeerStateEvent {
   type: "peer.state";
   /** Endpoint id of the peer. */
@@ -970,7 +970,7 @@ export interface PeerStateEvent {
   reason: string | null;
 }
 
-/** The process responds. */
+/** Result of `ping`. */
 export interface PingResult {
   /** Milliseconds since the process started. */
   uptime_ms: number;
@@ -1000,7 +1000,7 @@ export interface PrivacyDescribeResult {
   withdraw: string;
 }
 
-/** The sidecar process. */
+/** Resource usage of the sidecar process. */
 export interface ProcessFigures {
   /** Resident memory in bytes; null except on Linux. */
   rss_bytes: number | null;
@@ -1022,13 +1022,13 @@ export interface ProviderRegisterParams {
   kinds: Array<"admission" | "publish" | "rendezvous" | "resolve">;
 }
 
-/** The provider is registered; it receives questions as `provider.request` events. */
+/** Result of `provider.register`. The provider now receives `provider.request` events. */
 export interface ProviderRegisterResult {
   /** true: a provider of the same name was replaced. Its open questions are asked again. */
   replaced: boolean;
 }
 
-/** A question to a provider that the application has registered. Answer it with `provider.respond`. */
+/** A request to a discovery provider that the application registered. Reply with `provider.respond`. */
 export interface ProviderRequestEvent {
   type: "provider.request";
   /** Number of the question, for `provider.respond`. */
@@ -1059,7 +1059,7 @@ export interface ProviderRespondParams {
   error?: string | null;
 }
 
-/** The answer was valid. */
+/** Result of a valid `provider.respond` call. */
 export interface ProviderRespondResult {
   /** false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it. */
   taken: boolean;
@@ -1071,13 +1071,13 @@ export interface ProviderUnregisterParams {
   name: string;
 }
 
-/** The provider receives no more questions. */
+/** Result of `provider.unregister`. The provider receives no further requests. */
 export interface ProviderUnregisterResult {
   /** true: a provider of this name was registered. */
   was_registered: boolean;
 }
 
-/** Which addresses this node publishes in which place, so that others can find it by its endpoint id. */
+/** Controls which of this node's addresses are published, and where. Peers look them up by endpoint id. */
 export interface PublishConfig {
   /** At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses. Default: "auto". */
   dns_pkarr?: "all" | "auto" | "direct" | "none" | "relay";
@@ -1091,7 +1091,7 @@ export interface PublishConfig {
   record_ttl_s?: number;
 }
 
-/** The addresses of this node were published so that others can find it, or this has failed. */
+/** An attempt to publish this node's addresses for discovery has succeeded or failed. */
 export interface PublishedEvent {
   type: "discovery.published";
   /** Where: `dht` (Mainline DHT), `pkarr` (pkarr relays), `local` (local network) or `provider` (registered providers). */
@@ -1104,7 +1104,7 @@ export interface PublishedEvent {
   next_at_ms: number | null;
 }
 
-/** What this node has published in one place. */
+/** The address record that this node has published to one destination, such as the DHT. */
 export interface PublishedRecord {
   /** The place, as in `discovery.publish`. */
   sink: "dht" | "local" | "pkarr" | "provider";
@@ -1132,13 +1132,13 @@ export interface RelayConfig {
   token?: string | null;
 }
 
-/** How members of a topic find each other without knowing a peer. */
+/** Options for discovering a topic's members when none of them is known yet. */
 export interface RendezvousConfig {
   /** Default of `rendezvous.schemes` in `topic.join`: `announce` and `tracker` use the DHT, `provider` the registered providers. Empty: no search. */
   schemes?: Array<"announce" | "provider" | "tracker">;
 }
 
-/** Search for members of topics that are not known yet. */
+/** Metrics for rendezvous, which discovers new members of a topic. */
 export interface RendezvousFigures {
   /** Searches started. */
   lookups: number;
@@ -1152,7 +1152,7 @@ export interface RendezvousFigures {
   merges: number;
 }
 
-/** How members of a topic find each other without knowing a peer. */
+/** Options for finding a topic's members without a bootstrap peer. */
 export interface RendezvousParams {
   /** `announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration. Default: null. */
   schemes?: Array<"announce" | "provider" | "tracker"> | null;
@@ -1168,7 +1168,7 @@ export interface ResolvedAddress {
   sources: Array<"dht" | "dns" | "local" | "pkarr" | "provider">;
 }
 
-/** Communication between the application and the sidecar. */
+/** Metrics for the JSON-RPC connection between the application and the sidecar. */
 export interface RpcFigures {
   /** Requests and notifications received from the application. */
   requests: number;
@@ -1188,7 +1188,7 @@ export interface ShutdownParams {
   deadline_ms?: number;
 }
 
-/** How the node has stopped. The process exits with code 0 after this answer. */
+/** Result of `shutdown`. The process exits with code 0 after sending this response. */
 export interface ShutdownResult {
   /** true: everything that was on its way to peers has arrived. false: some of it was given up at the deadline. */
   graceful: boolean;
@@ -1200,7 +1200,7 @@ export interface ShutdownResult {
   unsent_messages: number;
 }
 
-/** Result of the publication in one place. */
+/** The result of publishing this node's addresses to one destination, such as the DHT. */
 export interface SinkResult {
   /** The place, as in the params. */
   sink: "dht" | "local" | "pkarr" | "provider";
@@ -1265,7 +1265,7 @@ export interface TopicHistoryResult {
   before: string | null;
 }
 
-/** One topic. */
+/** A joined or paused topic, as listed by `topic.list`. */
 export interface TopicInfo {
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
   topic_id: string;
@@ -1344,7 +1344,7 @@ export interface TopicJoinParams {
   history?: HistoryParams | null;
 }
 
-/** The topic is being joined. `topic.state` events report when the first neighbour is found. */
+/** Result of `topic.join`. A `topic.state` event follows when the first neighbour is found. */
 export interface TopicJoinResult {
   /** Id of the topic, for all other calls. */
   topic_id: string;
@@ -1366,7 +1366,7 @@ export interface TopicLeaveParams {
   forget?: boolean;
 }
 
-/** The topic is no longer joined. */
+/** Result of `topic.leave`. */
 export interface TopicLeaveResult {
   /** `left` or, with `forget: false`, `paused`. */
   state: "isolated" | "joined" | "joining" | "left" | "paused";
@@ -1390,7 +1390,7 @@ export interface TopicListResult {
   cursor: string | null;
 }
 
-/** A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come. */
+/** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered. */
 export interface TopicMessageEvent {
   type: "topic.message";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1435,7 +1435,7 @@ export interface TopicPublishParams {
   confirm?: boolean;
 }
 
-/** What has happened to the message so far. */
+/** Result of `topic.publish`: the message's id and its delivery status so far. */
 export interface TopicPublishResult {
   /** Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id. */
   message_id: string;
@@ -1445,7 +1445,7 @@ export interface TopicPublishResult {
   neighbors: number;
 }
 
-/** Whether neighbours have received a message that was published with `confirm`, or that was queued. */
+/** The delivery outcome of a published message. Sent if the message was queued or `confirm` was set. */
 export interface TopicPublishedEvent {
   type: "topic.published";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1458,7 +1458,7 @@ export interface TopicPublishedEvent {
   acked_by: number;
 }
 
-/** The state of a topic or its number of neighbours has changed. At most one such event is sent per topic and second, with the latest state. */
+/** A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state. */
 export interface TopicStateEvent {
   type: "topic.state";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1478,39 +1478,39 @@ export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | 
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {
-  /** Start the node. Most other methods work only after this. */
+  /** Start the node. Most other methods fail until this call has succeeded. */
   "initialize": { params: InitializeParams; result: InitializeResult };
   /** Stop the node and end the process. */
   "shutdown": { params: ShutdownParams; result: ShutdownResult };
-  /** Check that the process responds. It is answered at any time, ahead of all waiting requests. */
+  /** Check that the process is responsive. A ping works at any time and skips the request queue. */
   "ping": { params: NoParams; result: PingResult };
   /** Return the OpenRPC document of this API. */
   "rpc.discover": { params: NoParams; result: Record<string, unknown> };
   /** Receive events as `event` notifications. At most 8 subscriptions can exist. */
   "events.subscribe": { params: EventsSubscribeParams; result: EventsSubscribeResult };
-  /** End a subscription. None of its events is sent after this answer. */
+  /** End a subscription. It sends no events after this method's response. */
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
-  /** Return the configuration in force, where each value comes from, and which fields are locked. */
+  /** Return the effective configuration, the source of each value, and the locked fields. */
   "config.get": { params: NoParams; result: ConfigGetResult };
   /** Change the configuration of the running node, without a restart. */
   "config.set": { params: ConfigSetParams; result: ConfigSetResult };
   /** Return identity, addresses and network state of this node. */
   "node.info": { params: NoParams; result: NodeInfoResult };
-  /** Return a ticket: a string by which others can connect to this node. */
+  /** Return a ticket: a string that lets others connect to this node. */
   "node.ticket": { params: NodeTicketParams; result: NodeTicketResult };
   /** Replace the node's key, and with it its endpoint id. This cannot be undone. */
   "identity.rotate": { params: IdentityRotateParams; result: IdentityRotateResult };
-  /** Search for the current addresses of an endpoint, in all enabled sources at the same time. */
+  /** Look up the current addresses of an endpoint, querying all enabled discovery sources in parallel. */
   "discovery.resolve": { params: DiscoveryResolveParams; result: DiscoveryResolveResult };
   /** Publish this node's addresses now, so that others can find it by its endpoint id. */
   "discovery.publish": { params: DiscoveryPublishParams; result: DiscoveryPublishResult };
   /** Describe what the node discloses about itself, to whom and for how long. */
   "privacy.describe": { params: NoParams; result: PrivacyDescribeResult };
-  /** Register a discovery provider: the application itself answers questions about peers. */
+  /** Register the application as a discovery provider, so that it can answer the node's peer lookups. */
   "provider.register": { params: ProviderRegisterParams; result: ProviderRegisterResult };
-  /** Answer a `provider.request` event, with one or several answers. */
+  /** Respond to a `provider.request` event. A request may get several responses. */
   "provider.respond": { params: ProviderRespondParams; result: ProviderRespondResult };
-  /** Remove a provider. Its open questions count as failed with `offline`. */
+  /** Remove a discovery provider. Its pending requests fail with `offline`. */
   "provider.unregister": { params: ProviderUnregisterParams; result: ProviderUnregisterResult };
   /** Connect to a peer, or return the existing connection. */
   "peer.connect": { params: PeerConnectParams; result: PeerConnectResult };
@@ -1520,19 +1520,19 @@ export interface Methods {
   "peer.set": { params: PeerSetParams; result: PeerSetResult };
   /** List the peers that this node knows, connected or not. */
   "peer.list": { params: PeerListParams; result: PeerListResult };
-  /** Join a topic, or change a topic that is already joined. */
+  /** Join a topic, or update the options of a joined topic. */
   "topic.join": { params: TopicJoinParams; result: TopicJoinResult };
   /** Leave a topic, or pause it with `forget: false`. */
   "topic.leave": { params: TopicLeaveParams; result: TopicLeaveResult };
   /** Send a message to a topic. */
   "topic.publish": { params: TopicPublishParams; result: TopicPublishResult };
-  /** List the joined and paused topics. */
+  /** List the joined and paused topics. Unknown ids in `topic_ids` are ignored. */
   "topic.list": { params: TopicListParams; result: TopicListResult };
-  /** Read the messages that this node keeps of a joined or paused topic, its own included. */
+  /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
-  /** Report whether the node works: network, discovery, peers, topics and messages. */
+  /** Report the health of the node's components: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
-  /** Return all counters, current values and usage of limits. */
+  /** Return all counters and gauges, and the current usage of each resource limit. */
   "metrics.get": { params: MetricsGetParams; result: MetricsGetResult };
   /** Find out why no peers are found or why connections fail. */
   "diagnostics.run": { params: DiagnosticsRunParams; result: DiagnosticsRunResult };

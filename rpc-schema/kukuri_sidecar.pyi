@@ -13,12 +13,12 @@ class Address(TypedDict, total=False):
     """How the node knows it. `interface`: address of a network interface. `dht_vote`: public address that DHT nodes report. `port_mapping`: opened at the router. `advertised`: from `net.advertise`. `relay`: reported by a relay."""
 
 class AdmissionConfig(TypedDict, total=False):
-    """Conditions for unknown peers that connect to this node."""
+    """Requirements that unknown peers must meet to connect to this node."""
     pow_bits: int
     """Bits of proof of work that the endpoint id of an unknown peer must have while at least 75 % of `max_peers` are connected. 0: none. Ordinary iroh nodes have no proof of work and are refused then; sidecars get one by `identity.rotate`."""
 
 class BandwidthConfig(TypedDict, total=False):
-    """Limits for the whole network traffic of the node, including what it does for others."""
+    """Bandwidth limits for all of the node's traffic, including traffic on behalf of other nodes."""
     up_bytes_per_s: int
     """Maximum upload in bytes per second, at least 8192; 0: no limit. Messages wait until they can be sent; if too many wait, `topic.publish` fails with `rate_limited`."""
     down_bytes_per_s: int
@@ -27,7 +27,7 @@ class BandwidthConfig(TypedDict, total=False):
     """Adapt to slow connections: send a peer no more than its connection carries. Control messages go first, then messages of this node, then those passed on for others."""
 
 class BandwidthFigures(TypedDict, total=False):
-    """Network traffic over the last 5 seconds, and messages held back for lack of bandwidth."""
+    """Bandwidth metrics: traffic over the last 5 seconds, and messages delayed for lack of bandwidth."""
     up_bytes_per_s: Required[int]
     """Bytes sent per second."""
     down_bytes_per_s: Required[int]
@@ -38,7 +38,7 @@ class BandwidthFigures(TypedDict, total=False):
     """Messages of others that were not passed on to a neighbour in full, only announced to it."""
 
 class BootstrapFigures(TypedDict, total=False):
-    """The peers in `bootstrap_peers` of the configuration."""
+    """Metrics for the configured `bootstrap_peers`."""
     source: Required[Literal["bundle", "default", "env", "host", "user"]]
     """The configuration layer that sets `bootstrap_peers`, see `origins` of `config.get`."""
     dialed: Required[int]
@@ -139,7 +139,7 @@ class Config(TypedDict, total=False):
     log: LogConfig
 
 class ConfigGetResult(TypedDict, total=False):
-    """The configuration in force."""
+    """The effective configuration."""
     config: Required[dict[str, Any]]
     """Every configuration field with its value in force, nested as in `config.schema.json`."""
     origins: Required[dict[str, Literal["bundle", "env", "host", "user"]]]
@@ -157,7 +157,7 @@ class ConfigSetParams(TypedDict, total=False):
     """true: validate the patch and report what would change, but change nothing."""
 
 class ConfigSetResult(TypedDict, total=False):
-    """What the patch has changed or, with `dry_run`, would change."""
+    """The changes that `config.set` made. With `dry_run`, the changes that it would make."""
     changed: Required[list[str]]
     """Dotted names of the fields whose value in force is different now."""
     persisted: Required[bool]
@@ -181,7 +181,7 @@ class ConnectConfig(TypedDict, total=False):
     """Longest pause between two attempts to connect to a peer."""
 
 class ConnectionFigures(TypedDict, total=False):
-    """Connections to peers. Two connections to the same peer count once."""
+    """Peer connection metrics. Two connections to the same peer count as one."""
     active: Required[int]
     """Connected peers."""
     direct: Required[int]
@@ -198,7 +198,7 @@ class ConnectionFigures(TypedDict, total=False):
     """95th percentile of the time from the start of a dial to the connection, in milliseconds; null: none yet."""
 
 class DhtConfig(TypedDict, total=False):
-    """The Mainline DHT, the one of BitTorrent. It finds peers and members of topics without a server."""
+    """Options for BitTorrent's Mainline DHT, which finds peers and topic members without a server."""
     bootstrap_nodes: list[str]
     """DHT nodes to contact first, as `host:port`. With a list of your own nodes, you get a private DHT."""
     mode: Literal["auto", "client", "server"]
@@ -209,7 +209,7 @@ class DhtConfig(TypedDict, total=False):
     """Store up to 200 good DHT nodes per address family in the profile, for a faster start."""
 
 class DhtFigures(TypedDict, total=False):
-    """Mainline DHT, IPv4 and IPv6 together."""
+    """Mainline DHT metrics, combined for IPv4 and IPv6."""
     queries: Required[int]
     """Queries sent, one packet each."""
     responses: Required[int]
@@ -234,7 +234,7 @@ class DhtFigures(TypedDict, total=False):
     """Queries of other nodes that were ignored because of the rate limit."""
 
 class DiagnosticsResultEvent(EventHeader, total=False):
-    """One check of a running `diagnostics.run` is finished. The fields are the same as in its result."""
+    """A `diagnostics.run` request has finished one check. The final response repeats this result."""
     type: Required[Literal["diagnostics.result"]]
     request_id: Required[str | int | None]
     """`id` of the `diagnostics.run` request."""
@@ -271,7 +271,7 @@ class DiscoveryPublishParams(TypedDict, total=False):
     """Where to publish: `dht` (Mainline DHT), `pkarr` (pkarr relays, which also answer DNS queries), `local` (local network), `provider` (providers registered by the application). null: everywhere that is enabled."""
 
 class DiscoveryPublishResult(TypedDict, total=False):
-    """The result for each place."""
+    """Result of `discovery.publish`, with one outcome per destination."""
     sinks: Required[list[SinkResult]]
     """One entry per place, in the order of the params."""
 
@@ -287,7 +287,7 @@ class DiscoveryResolveParams(TypedDict, total=False):
     """`first`: return as soon as one source has found the endpoint. `all`: wait until every source has finished."""
 
 class DiscoveryResolveResult(TypedDict, total=False):
-    """What the sources report about the endpoint. Nothing proves that it is reachable there until a connection succeeds."""
+    """The addresses that discovery found for the endpoint. They are unverified until a dial succeeds."""
     endpoint_id: Required[str]
     """The endpoint that was searched for."""
     addresses: Required[list[ResolvedAddress]]
@@ -300,7 +300,7 @@ class DiscoveryResolveResult(TypedDict, total=False):
     """By source: the error kind, if it failed or found nothing."""
 
 class DnsConfig(TypedDict, total=False):
-    """Search for the addresses of an endpoint by DNS."""
+    """Options for looking up a peer's addresses in DNS."""
     origins: list[str]
     """Domains in which endpoint ids are looked up; the default is the public server of iroh."""
     servers: list[str]
@@ -311,7 +311,7 @@ class DnsConfig(TypedDict, total=False):
     """Time limit of one DNS query, in milliseconds."""
 
 class ErrorData(TypedDict, total=False):
-    """`error.data` of every error."""
+    """The `error.data` member of every JSON-RPC error response."""
     kind: Required[ErrorKind]
     """What has gone wrong. Use this field to handle errors; a kind never changes its meaning."""
     retryable: Required[bool]
@@ -320,7 +320,7 @@ class ErrorData(TypedDict, total=False):
     """Further information; the fields depend on the kind."""
 
 class EventHeader(TypedDict, total=False):
-    """The fields that every event starts with; those of its type follow in the same object."""
+    """The fields common to all events. Type-specific fields follow in the same JSON object."""
     subscription: Required[int]
     """Number of the subscription that the event belongs to, from `events.subscribe`."""
     seq: Required[int]
@@ -340,7 +340,7 @@ class EventsSubscribeParams(TypedDict, total=False):
     """Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored."""
 
 class EventsSubscribeResult(TypedDict, total=False):
-    """The subscription exists; its events follow this answer."""
+    """Result of `events.subscribe`. The subscription's events start after this response."""
     subscription: Required[int]
     """Number of the subscription, which every one of its events carries. Numbers are never reused."""
 
@@ -350,14 +350,14 @@ class EventsUnsubscribeParams(TypedDict, total=False):
     """The number that `events.subscribe` returned."""
 
 class EventsUnsubscribeResult(TypedDict, total=False):
-    """The subscription has ended; none of its events follows this answer."""
+    """Result of `events.unsubscribe`. The subscription sends no events after this response."""
     last_seq: Required[int]
     """`seq` of the last event that matched the filter; 0 if there was none."""
     missed: Required[int]
     """Number of events up to `last_seq` that were neither sent nor counted by a `lagged` event."""
 
 class GossipConfig(TypedDict, total=False):
-    """Defaults and limits of topics."""
+    """Default options and limits for gossip topics."""
     mode: Literal["auto", "raw", "signed"]
     """Default of `mode` in `topic.join`: whether messages are signed."""
     max_message_bytes: int
@@ -368,7 +368,7 @@ class GossipConfig(TypedDict, total=False):
     """Number of gossip neighbours per topic that the node tries to keep."""
 
 class GossipFigures(TypedDict, total=False):
-    """Messages of all topics together, including topics that were left."""
+    """Gossip metrics, summed over all current and former topics."""
     joins: Required[int]
     """Topics joined."""
     published: Required[int]
@@ -403,7 +403,7 @@ class HealthChangedEvent(EventHeader, total=False):
     """The new state of each component that has changed, by its name in `health.get`."""
 
 class HealthGetResult(TypedDict, total=False):
-    """Health of the node and of its parts. Without topics, a node that has nothing to do is `idle` and `ok`, not in error."""
+    """Health of the node and its components. An inactive node without topics is healthy: it reports `idle` and `ok`."""
     overall: Required[Literal["degraded", "down", "ok"]]
     """`ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached."""
     online: Required[Literal["local_only", "offline", "online"]]
@@ -414,7 +414,7 @@ class HealthGetResult(TypedDict, total=False):
     messages: Required[MessageHealth]
 
 class HistoryMessage(TypedDict, total=False):
-    """One kept message. Its signature was verified."""
+    """A message from the topic's history. Its signature has been verified."""
     message_id: Required[str]
     """Id of the message, the same for all members."""
     payload_b64: Required[str]
@@ -438,7 +438,7 @@ class HistoryParams(TypedDict, total=False):
     """Maximum size of all messages: their payloads and 115 bytes each."""
 
 class IdentityDuplicateEvent(EventHeader, total=False):
-    """Two running processes use one endpoint id, usually because a profile folder was copied. Each of them gets only some of the messages. End one, or give it a new profile folder. The same event is sent at most once in 5 minutes."""
+    """Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes."""
     type: Required[Literal["identity.duplicate"]]
     endpoint_id: Required[str]
     """The id that is used twice: ours or a peer's."""
@@ -451,7 +451,7 @@ class IdentityRotateParams(TypedDict, total=False):
     """Find a key with a proof of work of this many bits, which nodes with `admission.pow_bits` may require. Each bit doubles the time; 16 bits take some seconds. 0: no proof of work."""
 
 class IdentityRotateResult(TypedDict, total=False):
-    """The node continues under a new endpoint id."""
+    """Result of `identity.rotate`: the node's new and previous endpoint ids."""
     endpoint_id: Required[str]
     """The new endpoint id."""
     previous_endpoint_id: Required[str]
@@ -473,7 +473,7 @@ class InitializeParams(TypedDict, total=False):
     """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
 
 class InitializeResult(TypedDict, total=False):
-    """The node is running. Connections, peers and messages are reported by events."""
+    """Result of `initialize`. The node is now running and reports its activity through events."""
     api_version: Required[int]
     """Version of this API that the sidecar speaks."""
     version: Required[str]
@@ -492,7 +492,7 @@ class InitializeResult(TypedDict, total=False):
     """Number of topics that were joined again because of `remember` in `topic.join`."""
 
 class LaggedEvent(EventHeader, total=False):
-    """Events were lost because the application read too slowly. Its `seq` is that of the first lost event. If `topic_id` is null, state events may be among them: read the current state with `health.get`, `peer.list` and `topic.list`."""
+    """Events were dropped because the application read too slowly. `seq` identifies the first of them. If `topic_id` is null, the application may have missed state changes. Resynchronise with `health.get`, `peer.list` and `topic.list`."""
     type: Required[Literal["lagged"]]
     topic_id: Required[str | None]
     """The topic of the lost events; null for events that belong to no topic."""
@@ -511,7 +511,7 @@ class Latency(TypedDict, total=False):
     """Latest measurement; null: none yet."""
 
 class Level(TypedDict, total=False):
-    """Usage of one limit."""
+    """How much of a limited resource is in use."""
     used: Required[int]
     """Current value. If there are several objects of the kind, such as queues, that of the fullest one."""
     max: Required[int]
@@ -575,7 +575,7 @@ class LogGetResult(TypedDict, total=False):
     """Number of older lines that are no longer stored."""
 
 class LogLine(TypedDict, total=False):
-    """One log line; equal lines in a row are one line with a count."""
+    """One log line. Consecutive identical lines are merged into one, with a repeat count."""
     ts_ms: Required[int]
     """Unix time of the last occurrence."""
     level: Required[Literal["debug", "error", "info", "warning"]]
@@ -588,7 +588,7 @@ class LogLine(TypedDict, total=False):
     """Occurrences in a row."""
 
 class LookupFigures(TypedDict, total=False):
-    """Lookups in one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
+    """Lookup metrics for one discovery source: `dns` servers, `pkarr` relays or the `local` network."""
     queries: Required[int]
     """Queries sent: to DNS servers, to pkarr relays over HTTPS, or by multicast on the local network."""
     ok: Required[int]
@@ -599,7 +599,7 @@ class LookupFigures(TypedDict, total=False):
     """Unix time in milliseconds of the last answer; null: none yet."""
 
 class MessageHealth(TypedDict, total=False):
-    """Rate of messages, over all topics."""
+    """Message rates, summed over all topics."""
     in_per_s_1m: Required[float]
     """Messages received per second, averaged over the last minute."""
     out_per_s_1m: Required[float]
@@ -742,7 +742,7 @@ class NodeTicketParams(TypedDict, total=False):
     """Which addresses to include: `direct` (IP addresses), `relay` (the relay URL) or `all`."""
 
 class NodeTicketResult(TypedDict, total=False):
-    """A ticket for this node."""
+    """Result of `node.ticket`. A ticket is a string that lets others connect to this node."""
     ticket: Required[str | None]
     """The ticket; null if no suitable address is known yet."""
     reason: Required[str | None]
@@ -758,7 +758,7 @@ class PeerConnectParams(TypedDict, total=False):
     """true: also connect to this peer after every restart, until `peer.disconnect`."""
 
 class PeerConnectResult(TypedDict, total=False):
-    """The peer is connected, and its endpoint id was verified."""
+    """Result of `peer.connect`. The peer is connected, and its endpoint id has been verified."""
     endpoint_id: Required[str]
     """Endpoint id of the peer."""
     path: Required[Literal["direct", "relay"]]
@@ -776,12 +776,12 @@ class PeerDisconnectParams(TypedDict, total=False):
     """true: also delete the stored addresses of the peer."""
 
 class PeerDisconnectResult(TypedDict, total=False):
-    """The connections to the peer are closed."""
+    """Result of `peer.disconnect`. All connections to the peer are now closed."""
     was_connected: Required[bool]
     """true: the peer was connected; false: there was nothing to close."""
 
 class PeerFoundEvent(EventHeader, total=False):
-    """A discovery source has found addresses of a peer, or a possible member of a topic. The sidecar dials peers that it needs by itself. The event is for information; nothing has to be done."""
+    """A discovery source has found a peer's addresses or a possible topic member. This event is informational. The sidecar automatically dials the peers that it needs."""
     type: Required[Literal["discovery.peer_found"]]
     endpoint_id: Required[str | None]
     """Endpoint id of the peer; null if only its address is known, as its id is learnt when it is dialled."""
@@ -797,7 +797,7 @@ class PeerFoundEvent(EventHeader, total=False):
     """`id` of the `discovery.resolve` request that asked for it; null if the node searched by itself."""
 
 class PeerHealth(TypedDict, total=False):
-    """Connected peers."""
+    """Summary of the connected peers in the health report."""
     connected: Required[int]
     """Number of connected peers."""
     direct: Required[int]
@@ -865,7 +865,7 @@ class PeerListResult(TypedDict, total=False):
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class PeerSetParams(TypedDict, total=False):
-    """Params of `peer.set`. Settings that are null or left out keep their value."""
+    """Params of `peer.set`. A null or omitted param leaves the current value unchanged."""
     endpoint_id: Required[str]
     """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
     blocked: bool | None
@@ -876,7 +876,7 @@ class PeerSetParams(TypedDict, total=False):
     """How much the application values the peer. It is added to its `score`: the peers with the lowest score are disconnected first when `max_peers` is reached."""
 
 class PeerSetResult(TypedDict, total=False):
-    """All settings of the peer, as they are now."""
+    """The peer's `blocked`, `pinned` and `weight` values after `peer.set`."""
     blocked: Required[bool]
     """true: every connection with the peer is refused."""
     pinned: Required[bool]
@@ -885,7 +885,7 @@ class PeerSetResult(TypedDict, total=False):
     """Added to the `score` of the peer; 0: neutral."""
 
 class PeerStateEvent(EventHeader, total=False):
-    """A peer was connected or disconnected, is being dialled, or is now reached in another way. At most one such event is sent per peer and second, with the latest state."""
+    """A peer's connection state or path (direct or relayed) has changed. The event is sent at most once per second for each peer and carries the latest state."""
     type: Required[Literal["peer.state"]]
     endpoint_id: Required[str]
     """Endpoint id of the peer."""
@@ -899,7 +899,7 @@ class PeerStateEvent(EventHeader, total=False):
     """Why the peer is disconnected: the error kind of a failed dial, or `closed` (by the peer), `idle` (it stopped answering), `reset` (it was restarted) or `local` (closed by this node). Otherwise null."""
 
 class PingResult(TypedDict, total=False):
-    """The process responds."""
+    """Result of `ping`."""
     uptime_ms: Required[int]
     """Milliseconds since the process started."""
     loop_lag_ms: Required[int]
@@ -926,7 +926,7 @@ class PrivacyDescribeResult(TypedDict, total=False):
     """How published data disappears again, as English text."""
 
 class ProcessFigures(TypedDict, total=False):
-    """The sidecar process."""
+    """Resource usage of the sidecar process."""
     rss_bytes: Required[int | None]
     """Resident memory in bytes; null except on Linux."""
     cpu_ms: Required[int]
@@ -946,12 +946,12 @@ class ProviderRegisterParams(TypedDict, total=False):
     """The questions that it answers. `resolve`: at which addresses is an endpoint? `publish`: store the ticket of this node, and give it to others who ask for its endpoint id. `rendezvous`: who else is in a topic? `admission`: may an unknown peer connect?"""
 
 class ProviderRegisterResult(TypedDict, total=False):
-    """The provider is registered; it receives questions as `provider.request` events."""
+    """Result of `provider.register`. The provider now receives `provider.request` events."""
     replaced: Required[bool]
     """true: a provider of the same name was replaced. Its open questions are asked again."""
 
 class ProviderRequestEvent(EventHeader, total=False):
-    """A question to a provider that the application has registered. Answer it with `provider.respond`."""
+    """A request to a discovery provider that the application registered. Reply with `provider.respond`."""
     type: Required[Literal["provider.request"]]
     request_id: Required[int]
     """Number of the question, for `provider.respond`."""
@@ -980,7 +980,7 @@ class ProviderRespondParams(TypedDict, total=False):
     """Why the question cannot be answered, for the log; the provider counts as failed with `refused`. For `admission`: refuse the peer."""
 
 class ProviderRespondResult(TypedDict, total=False):
-    """The answer was valid."""
+    """Result of a valid `provider.respond` call."""
     taken: Required[bool]
     """false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it."""
 
@@ -990,12 +990,12 @@ class ProviderUnregisterParams(TypedDict, total=False):
     """Name of the provider, chosen by the application."""
 
 class ProviderUnregisterResult(TypedDict, total=False):
-    """The provider receives no more questions."""
+    """Result of `provider.unregister`. The provider receives no further requests."""
     was_registered: Required[bool]
     """true: a provider of this name was registered."""
 
 class PublishConfig(TypedDict, total=False):
-    """Which addresses this node publishes in which place, so that others can find it by its endpoint id."""
+    """Controls which of this node's addresses are published, and where. Peers look them up by endpoint id."""
     dns_pkarr: Literal["all", "auto", "direct", "none", "relay"]
     """At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses."""
     dht: Literal["all", "auto", "direct", "none", "relay"]
@@ -1008,7 +1008,7 @@ class PublishConfig(TypedDict, total=False):
     """How long DNS servers may cache the published addresses, in seconds; the default is that of iroh."""
 
 class PublishedEvent(EventHeader, total=False):
-    """The addresses of this node were published so that others can find it, or this has failed."""
+    """An attempt to publish this node's addresses for discovery has succeeded or failed."""
     type: Required[Literal["discovery.published"]]
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
     """Where: `dht` (Mainline DHT), `pkarr` (pkarr relays), `local` (local network) or `provider` (registered providers)."""
@@ -1020,7 +1020,7 @@ class PublishedEvent(EventHeader, total=False):
     """Unix time in milliseconds of the next publication; null if none is scheduled."""
 
 class PublishedRecord(TypedDict, total=False):
-    """What this node has published in one place."""
+    """The address record that this node has published to one destination, such as the DHT."""
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
     """The place, as in `discovery.publish`."""
     policy: Required[Literal["all", "auto", "direct", "none", "relay"]]
@@ -1046,12 +1046,12 @@ class RelayConfig(TypedDict, total=False):
     """Access token for your relays, if they require one; never sent to the public ones."""
 
 class RendezvousConfig(TypedDict, total=False):
-    """How members of a topic find each other without knowing a peer."""
+    """Options for discovering a topic's members when none of them is known yet."""
     schemes: list[Literal["announce", "provider", "tracker"]]
     """Default of `rendezvous.schemes` in `topic.join`: `announce` and `tracker` use the DHT, `provider` the registered providers. Empty: no search."""
 
 class RendezvousFigures(TypedDict, total=False):
-    """Search for members of topics that are not known yet."""
+    """Metrics for rendezvous, which discovers new members of a topic."""
     lookups: Required[int]
     """Searches started."""
     candidates: Required[int]
@@ -1064,7 +1064,7 @@ class RendezvousFigures(TypedDict, total=False):
     """Times that a topic had split into separate groups of members and another group was found again."""
 
 class RendezvousParams(TypedDict, total=False):
-    """How members of a topic find each other without knowing a peer."""
+    """Options for finding a topic's members without a bootstrap peer."""
     schemes: list[Literal["announce", "provider", "tracker"]] | None
     """`announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration."""
     secret_b64: str | None
@@ -1078,7 +1078,7 @@ class ResolvedAddress(TypedDict, total=False):
     """The sources that reported this address."""
 
 class RpcFigures(TypedDict, total=False):
-    """Communication between the application and the sidecar."""
+    """Metrics for the JSON-RPC connection between the application and the sidecar."""
     requests: Required[int]
     """Requests and notifications received from the application."""
     errors: Required[int]
@@ -1096,7 +1096,7 @@ class ShutdownParams(TypedDict, total=False):
     """Time limit in milliseconds for leaving topics and closing connections."""
 
 class ShutdownResult(TypedDict, total=False):
-    """How the node has stopped. The process exits with code 0 after this answer."""
+    """Result of `shutdown`. The process exits with code 0 after sending this response."""
     graceful: Required[bool]
     """true: everything that was on its way to peers has arrived. false: some of it was given up at the deadline."""
     left_topics: Required[int]
@@ -1107,7 +1107,7 @@ class ShutdownResult(TypedDict, total=False):
     """Number of queued messages that were never sent, because their topic had no neighbour."""
 
 class SinkResult(TypedDict, total=False):
-    """Result of the publication in one place."""
+    """The result of publishing this node's addresses to one destination, such as the DHT."""
     sink: Required[Literal["dht", "local", "pkarr", "provider"]]
     """The place, as in the params."""
     ok: Required[bool]
@@ -1166,7 +1166,7 @@ class TopicHistoryResult(TypedDict, total=False):
     """Opaque cursor for the next, older page; null: this is the last page."""
 
 class TopicInfo(TypedDict, total=False):
-    """One topic."""
+    """A joined or paused topic, as listed by `topic.list`."""
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     name: Required[str | None]
@@ -1242,7 +1242,7 @@ class TopicJoinParams(TypedDict, total=False):
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
 
 class TopicJoinResult(TypedDict, total=False):
-    """The topic is being joined. `topic.state` events report when the first neighbour is found."""
+    """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
     topic_id: Required[str]
     """Id of the topic, for all other calls."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
@@ -1262,7 +1262,7 @@ class TopicLeaveParams(TypedDict, total=False):
     """true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings."""
 
 class TopicLeaveResult(TypedDict, total=False):
-    """The topic is no longer joined."""
+    """Result of `topic.leave`."""
     state: Required[Literal["isolated", "joined", "joining", "left", "paused"]]
     """`left` or, with `forget: false`, `paused`."""
 
@@ -1283,7 +1283,7 @@ class TopicListResult(TypedDict, total=False):
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicMessageEvent(EventHeader, total=False):
-    """A message of another member has arrived. Each message is delivered once. Messages from the same neighbour keep their order. Messages of the same author keep theirs only in mode `signed`: there a message waits up to 200 ms for an earlier one that is missing. If `author_seq` then jumps within one `author_session`, the messages between are lost or delayed; delayed ones still come."""
+    """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered."""
     type: Required[Literal["topic.message"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1326,7 +1326,7 @@ class TopicPublishParams(TypedDict, total=False):
     """true: report by a `topic.published` event whether neighbours have received the message."""
 
 class TopicPublishResult(TypedDict, total=False):
-    """What has happened to the message so far."""
+    """Result of `topic.publish`: the message's id and its delivery status so far."""
     message_id: Required[str]
     """Id of the message, the same for all members. `topic.published` events refer to it. Only a repeated payload that is queued in mode `auto` reaches the members under another id."""
     state: Required[Literal["accepted", "queued"]]
@@ -1335,7 +1335,7 @@ class TopicPublishResult(TypedDict, total=False):
     """Number of neighbours that the message was handed to."""
 
 class TopicPublishedEvent(EventHeader, total=False):
-    """Whether neighbours have received a message that was published with `confirm`, or that was queued."""
+    """The delivery outcome of a published message. Sent if the message was queued or `confirm` was set."""
     type: Required[Literal["topic.published"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1347,7 +1347,7 @@ class TopicPublishedEvent(EventHeader, total=False):
     """Number of neighbours that have acknowledged it, except those that refuse it."""
 
 class TopicStateEvent(EventHeader, total=False):
-    """The state of a topic or its number of neighbours has changed. At most one such event is sent per topic and second, with the latest state."""
+    """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
     type: Required[Literal["topic.state"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1367,7 +1367,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["initialize"], /, *, timeout_s: float = ..., **params: Unpack[InitializeParams]
     ) -> InitializeResult:
-        """Start the node. Most other methods work only after this."""
+        """Start the node. Most other methods fail until this call has succeeded."""
     @overload
     def __call__(
         self, method: Literal["shutdown"], /, *, timeout_s: float = ..., **params: Unpack[ShutdownParams]
@@ -1377,7 +1377,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["ping"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> PingResult:
-        """Check that the process responds. It is answered at any time, ahead of all waiting requests."""
+        """Check that the process is responsive. A ping works at any time and skips the request queue."""
     @overload
     def __call__(
         self, method: Literal["rpc.discover"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
@@ -1392,12 +1392,12 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
     ) -> EventsUnsubscribeResult:
-        """End a subscription. None of its events is sent after this answer."""
+        """End a subscription. It sends no events after this method's response."""
     @overload
     def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> ConfigGetResult:
-        """Return the configuration in force, where each value comes from, and which fields are locked."""
+        """Return the effective configuration, the source of each value, and the locked fields."""
     @overload
     def __call__(
         self, method: Literal["config.set"], /, *, timeout_s: float = ..., **params: Unpack[ConfigSetParams]
@@ -1412,7 +1412,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["node.ticket"], /, *, timeout_s: float = ..., **params: Unpack[NodeTicketParams]
     ) -> NodeTicketResult:
-        """Return a ticket: a string by which others can connect to this node."""
+        """Return a ticket: a string that lets others connect to this node."""
     @overload
     def __call__(
         self, method: Literal["identity.rotate"], /, *, timeout_s: float = ..., **params: Unpack[IdentityRotateParams]
@@ -1422,7 +1422,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["discovery.resolve"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryResolveParams]
     ) -> DiscoveryResolveResult:
-        """Search for the current addresses of an endpoint, in all enabled sources at the same time."""
+        """Look up the current addresses of an endpoint, querying all enabled discovery sources in parallel."""
     @overload
     def __call__(
         self, method: Literal["discovery.publish"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryPublishParams]
@@ -1437,17 +1437,17 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["provider.register"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRegisterParams]
     ) -> ProviderRegisterResult:
-        """Register a discovery provider: the application itself answers questions about peers."""
+        """Register the application as a discovery provider, so that it can answer the node's peer lookups."""
     @overload
     def __call__(
         self, method: Literal["provider.respond"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRespondParams]
     ) -> ProviderRespondResult:
-        """Answer a `provider.request` event, with one or several answers."""
+        """Respond to a `provider.request` event. A request may get several responses."""
     @overload
     def __call__(
         self, method: Literal["provider.unregister"], /, *, timeout_s: float = ..., **params: Unpack[ProviderUnregisterParams]
     ) -> ProviderUnregisterResult:
-        """Remove a provider. Its open questions count as failed with `offline`."""
+        """Remove a discovery provider. Its pending requests fail with `offline`."""
     @overload
     def __call__(
         self, method: Literal["peer.connect"], /, *, timeout_s: float = ..., **params: Unpack[PeerConnectParams]
@@ -1472,7 +1472,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]
     ) -> TopicJoinResult:
-        """Join a topic, or change a topic that is already joined."""
+        """Join a topic, or update the options of a joined topic."""
     @overload
     def __call__(
         self, method: Literal["topic.leave"], /, *, timeout_s: float = ..., **params: Unpack[TopicLeaveParams]
@@ -1487,22 +1487,22 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
     ) -> TopicListResult:
-        """List the joined and paused topics."""
+        """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
     @overload
     def __call__(
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
     ) -> TopicHistoryResult:
-        """Read the messages that this node keeps of a joined or paused topic, its own included."""
+        """Read the stored messages of a joined or paused topic, including those that this node sent."""
     @overload
     def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> HealthGetResult:
-        """Report whether the node works: network, discovery, peers, topics and messages."""
+        """Report the health of the node's components: network, discovery, peers, topics and messages."""
     @overload
     def __call__(
         self, method: Literal["metrics.get"], /, *, timeout_s: float = ..., **params: Unpack[MetricsGetParams]
     ) -> MetricsGetResult:
-        """Return all counters, current values and usage of limits."""
+        """Return all counters and gauges, and the current usage of each resource limit."""
     @overload
     def __call__(
         self, method: Literal["diagnostics.run"], /, *, timeout_s: float = ..., **params: Unpack[DiagnosticsRunParams]
