@@ -1,11 +1,11 @@
 """iroh-gossip for any number of topics: membership (HyParView), broadcast (PlumTree), partition repair.
 
-A sans-IO package: it knows peers by id only, and no connections, frames or clocks; time is the argument
-``now``. Start with ``events`` (inputs and effects) and ``state.GossipCore``. Each topic has one
-``hyparview``, one ``plumtree`` and one ``probe``. ``tests/sim`` measures delivery at 100 and 1,000 nodes.
+This package does no I/O. It identifies peers by id, and the caller passes the time as ``now``. Start reading
+at ``events`` (inputs and effects) and ``state.GossipCore``. Each topic has one ``hyparview``, one
+``plumtree`` and one ``probe``. ``tests/sim`` measures delivery at 100 and 1,000 nodes.
 
-Between sidecars, small payloads are sent in place of IHaves (``copies``), so a message takes the shortest
-path. A publisher's first message is flooded, and its later messages skip the links that carried duplicates
-(``source_trees``). Above a few hundred messages a second, over all topics, only PlumTree's shared tree is
-used.
+Peers that run this program use two extensions. They send small payloads in place of IHaves, so a message
+takes the shortest path (``copies``). They also build a tree per publisher, which omits the links that carried
+duplicates of its first message (``source_trees``). Both extensions switch off above a total of a few hundred
+messages a second.
 """

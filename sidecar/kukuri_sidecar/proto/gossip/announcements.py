@@ -26,7 +26,7 @@ class Announcements:
         self.due = inf
 
     def add(self, to: tuple[EndpointId, ...], message_id: MessageId, hops: int, now: float) -> None:
-        """Queue the announcement of a payload to each peer of ``to``."""
+        """Queue an IHave for ``message_id``, addressed to every peer in ``to``."""
         self._queue.append((to, message_id, hops))
         if self.due == inf:
             self.due = now + self._wait_s
@@ -41,7 +41,7 @@ class Announcements:
         batches: dict[tuple[EndpointId, ...], list[tuple[MessageId, int]]] = {}
         for to, message_id, hops in queue:
             batches.setdefault(to, []).append((message_id, hops))
-        # For each neighbor, collect the recipient tuples (keys of ``batches``) that include it.
+        # Find the batches that each neighbor must receive. A batch is identified by its tuple of recipients.
         parts: dict[EndpointId, list[tuple[EndpointId, ...]]] = {}
         for to in batches:
             for peer in to:

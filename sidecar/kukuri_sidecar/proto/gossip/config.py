@@ -1,8 +1,7 @@
-"""Every constant of the gossip core, with its source.
+"""Parameters of the gossip protocols, each with the origin of its default.
 
-"Upstream" is iroh-gossip v0.101.0, "p. n" a page of the HyParView or PlumTree paper, and "ours" marks what
-only this project has. The defaults are wire-compatible with upstream and do better than its policy in its own
-simulator (``tests/sim``). ``UPSTREAM`` is upstream's policy, for comparison.
+The defaults are wire-compatible with iroh-gossip v0.101.0 and outperform its parameters in simulations
+(``tests/sim``). ``UPSTREAM`` holds iroh-gossip's parameters, for comparison.
 """
 
 from __future__ import annotations
@@ -12,8 +11,8 @@ from dataclasses import dataclass, field
 from kukuri_sidecar.errors import LocalProtocolError
 
 MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-gossip accepts (src/proto.rs:72).
-# A message of this age should have reached every member, so a member that lacks it is probably in another
-# partition.
+# Every connected member should receive a message within this time. A member that still lacks the message is
+# probably in another partition.
 MIN_PROBE_AGE_S = 3.0
 
 
@@ -33,7 +32,6 @@ class MembershipConfig:
     shuffle_interval_s: float = 60.0  # Time between two Shuffles, as in iroh-gossip.
     request_timeout_s: float = 0.5  # How long a Neighbor request waits for its answer, as in iroh-gossip.
 
-    # Policies that iroh-gossip does not have
     # Send Neighbor requests for all free neighbor slots at once; iroh-gossip sends one request per event.
     parallel_requests: bool = True
     first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
@@ -42,12 +40,13 @@ class MembershipConfig:
     # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
     # intervals.
     first_shuffle_s: float = 1.0
-    # Rejoin with a Neighbor message instead of a Join, so that peers announce the messages that we missed.
+    # Rejoin a topic with a Neighbor message instead of a Join. Peers then treat us as a returning member and
+    # announce the messages that we missed.
     return_as_member: bool = True
-    # If True, our answer to a Neighbor request counts as a pending request, which blocks a neighbor slot.
-    # Only simulations set this, to imitate iroh-gossip.
+    # Imitate a quirk of iroh-gossip in simulations: it tracks each Neighbor reply as a pending request, which
+    # occupies a neighbor slot.
     answers_stay_pending: bool = False
-    # How many peers we remember after refusing them as neighbors, so we can introduce them to each other.
+    # We remember this many peers that we refused as neighbors, and introduce them to each other.
     max_seekers: int = 8
     seeker_s: float = 30.0  # A peer that we refused as a neighbor is remembered for this long.
     # This many neighbors cannot be evicted by inbound requests, as a defense against eclipse attacks.
@@ -60,7 +59,6 @@ class MembershipConfig:
     # because a peer outside the topic never answers.
     join_grace_s: float = 5.0
 
-    # Limits on state that remote peers can grow
     # Limit on unanswered Neighbor requests (twice the active view), so that a flood of ForwardJoins cannot
     # make us dial every peer.
     max_pending: int = 10
@@ -72,7 +70,7 @@ class MembershipConfig:
     max_own_data_bytes: int = 256
     # At most this many peers are read from a Shuffle or ShuffleReply; iroh-gossip sends 8.
     max_nodes_per_message: int = 16
-    # This many peers evicted from the passive view are kept as a fallback for mass failures.
+    # We keep this many former passive peers as a fallback, in case the whole passive view fails.
     max_reserve: int = 128
     # The passive view holds at most this many peers from one public /24 (IPv4) or /48 (IPv6), so that an
     # attacker cannot fill it from one network.
@@ -90,36 +88,37 @@ class MembershipConfig:
 
 @dataclass(frozen=True, slots=True)
 class BroadcastConfig:
-    """PlumTree parameters. Upstream's values are in iroh-gossip src/proto/plumtree.rs:291-334."""
+    """PlumTree parameters. Compare iroh-gossip src/proto/plumtree.rs:291-334."""
 
     # Adapt the two Graft timeouts below to the measured delay between an IHave and its payload.
     adaptive_graft: bool = True
     # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
     graft_timeout_s: float = 0.3
-    # Initial wait before an unanswered Graft is retried with another peer. Once delays are measured, the wait
-    # is half the Graft timeout. iroh-gossip always waits 0.04 s.
+    # Initial delay before we retry an unanswered Graft with another peer. It later adapts to half the Graft
+    # timeout. iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
     # The Graft timeout never drops below this value, which is enough for a local network.
     min_graft_timeout_s: float = 0.02
     # The timeout is capped so that a lost payload is fetched before the user notices the delay.
     max_graft_timeout_s: float = 0.4
     min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
-    cut_s: float = 1.0  # After an eager neighbor leaves, ``cut_graft_timeout_s`` applies for this long.
-    # Graft timeout just after an eager neighbor left. It is short because payloads may no longer be pushed to
-    # us.
+    cut_s: float = 1.0  # The Graft timeout is shortened for this long after an eager neighbor leaves.
+    # The shortened Graft timeout after an eager neighbor leaves. That neighbor may have been our only source
+    # of payloads.
     cut_graft_timeout_s: float = 0.04
-    # The Graft timeout is this factor times the median payload delay, which approximates the 95th percentile.
+    # The Graft timeout is the median delay from IHave to payload times this factor. The product approximates
+    # the 95th percentile.
     graft_spread: float = 4.0
     # Graft timers are rounded up to a multiple of this interval, so that several fire in one wake-up.
     graft_tick_s: float = 0.005
     dispatch_s: float = 0.005  # IHave announcements are batched for this long, as in iroh-gossip.
     # IHaves are batched for this long if the recipient is expected to get the payload from another peer.
     late_dispatch_s: float = 1.0
-    # In each interval of this length, only one message's duplicates may prune eager links, because concurrent
-    # pruning would split the tree. iroh-gossip prunes on every duplicate.
+    # We pick one message per interval of this length, and only its duplicates trigger Prunes. Pruning on
+    # concurrent messages, as iroh-gossip does, can split the broadcast tree.
     steer_s: float = 0.5
-    # This longer interval replaces ``steer_s`` while even lazy neighbors are all sent full payloads, because
-    # the tree's shape then matters little.
+    # Replaces ``steer_s`` while we push payloads to all neighbors, lazy ones included. Delivery then hardly
+    # depends on the broadcast tree, so we prune it less often.
     calm_steer_s: float = 5.0
     # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
@@ -127,11 +126,11 @@ class BroadcastConfig:
     spare_holders: bool = True
     # Switch to a path that is this many hops shorter. iroh-gossip uses 7; 2 did best in simulations.
     optimize_hops: int = 2
-    # Switch to a shorter path only after seeing it for this many payloads in a row (iroh-gossip: 1).
-    # Otherwise many publishers would keep reshaping the tree, and payloads would be missed.
+    # Switch to a shorter path only after this many consecutive payloads confirm it (iroh-gossip: 1). With
+    # many publishers, switching at once would keep reshaping the tree and lose payloads.
     optimize_after: int = 3
-    # Up to this many bytes per second, lazy neighbors are sent full payloads instead of IHaves. That allows
-    # 32 flooded messages a second, or about 250 that are sent along their publisher's own tree.
+    # Budget for sending lazy neighbors payloads instead of IHaves, in bytes per second. It covers 32 messages
+    # a second when flooding, or about 250 when using per-publisher trees.
     copies_bytes_s: float = 32_768.0
     # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
     max_copied_bytes: int = 1_024
@@ -141,14 +140,13 @@ class BroadcastConfig:
     seen_s: float = 90.0  # Message ids are kept for this long to detect duplicates, as in iroh-gossip.
     evict_interval_s: float = 1.0  # Expired payloads and ids are removed this often, as in iroh-gossip.
 
-    # Limits on state that remote peers can grow
     # Rate limit on the message ids that one peer announces; the burst is one second's worth.
     ids_per_peer_s: float = 2_000.0
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
     max_missing: int = 20_000  # Limit on announced payloads that have not arrived, summed over all topics.
-    # For each missing payload, we remember at most this many peers that announced it (about three times the
-    # active view). More would not improve the chance of fetching the payload.
+    # Limit on the announcers that we remember per missing payload (about three times the active view). More
+    # announcers would not improve the chance of fetching the payload.
     max_sources_per_id: int = 16
     missing_s: float = 10.0  # We stop waiting for a payload this long after its first announcement.
     max_grafts_per_peer: int = 16  # Limit on our unanswered Grafts to one peer.
@@ -170,12 +168,12 @@ class ProbeConfig:
 
     enabled: bool = True
     interval_s: float = 20.0
-    # Probes use messages at least this old; younger messages may not have reached every member yet.
+    # A partition probe announces a message at least this old, which every member should have by then.
     min_age_s: float = MIN_PROBE_AGE_S
-    # Probes use no message older than this, because peers will soon forget that they have seen it.
+    # A partition probe announces no message older than this, because peers soon forget its id.
     max_age_s: float = 80.0
-    # In a topic without recent messages, partitions cannot be detected, so we send a Join to a known member
-    # at this interval instead.
+    # Partition probes need a recent message. An idle topic has none, so it sends a Join to a known member at
+    # this interval instead.
     quiet_interval_s: float = 60.0
     # A topic without recent messages sends periodic Joins only while it has fewer neighbors than this.
     quiet_neighbors: int = 3
@@ -230,4 +228,4 @@ UPSTREAM = GossipCoreConfig(
     ),
     probe=ProbeConfig(enabled=False),
 )
-"""Settings that imitate iroh-gossip v0.101.0 in simulations; most of our resource limits still apply."""
+"""Gossip parameters that imitate iroh-gossip v0.101.0 in simulations. Most of our limits still apply."""

@@ -1,7 +1,7 @@
-"""Sends lazy neighbors a small payload itself (a "copy") instead of an IHave, as both cost one packet.
+"""Sends small payloads ("copies") to lazy neighbors in place of IHaves, because either takes one packet.
 
-A message then takes the shortest path to every peer instead of following the broadcast tree. Only peers that
-advertised this capability get copies, because iroh-gossip would answer each duplicate with a Prune.
+A message then takes the shortest path to every peer instead of following the broadcast tree. A peer must
+advertise support for copies, because iroh-gossip would answer each duplicate with a Prune.
 """
 
 from __future__ import annotations
@@ -17,18 +17,19 @@ TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
 # Each message counts as at least this many bytes in the rate limit, to cover per-packet costs.
 LEAST_BYTES = 1_024
-# A payload that is sent along its publisher's tree goes to fewer neighbors than a flooded payload, so only
-# this fraction of its bytes counts against the rate limit.
+# Only this fraction of a payload's bytes counts against the rate limit if it follows a per-publisher tree.
+# Such a payload goes to fewer neighbors than a flooded one.
 TREE_SHARE = 1 / 16
-# The token bucket is not charged beyond this many seconds of debt, so that it recovers soon after a burst.
+# The token bucket may go into debt by about this many seconds of tokens. The cap lets it recover soon after a
+# burst.
 MAX_DEBT_S = 1.0
 
 
 class Copies:
     """Decides which lazy neighbors get a full payload (a "copy") instead of an IHave.
 
-    All topics share one byte rate. Above that rate no copies are sent at all: the broadcast tree needs only a
-    third of the bytes, and occasional copies would make the tree oscillate.
+    All topics share one rate limit. Above it we fall back to plain PlumTree, which needs a third of the
+    bytes. We then send no copies at all, because occasional copies would make the tree oscillate.
     """
 
     __slots__ = ("_budget", "_is_calm", "_max_content_bytes", "is_taker")
@@ -40,9 +41,9 @@ class Copies:
         self._is_calm = True
 
     def is_copy(self, sender: EndpointId, content: bytes) -> bool:
-        """Return whether a lazy neighbor sent this payload on purpose, in place of an IHave.
+        """Return whether a lazy neighbor sent this payload in place of an IHave.
 
-        False means that the neighbor treats the link as eager.
+        If not, the neighbor sent the payload because it considers us an eager peer.
         """
         return self.covers(content) and self.is_taker(sender)
 
@@ -53,7 +54,7 @@ class Copies:
     def choose(
         self, lazy: tuple[EndpointId, ...], content: bytes, now: float, *, has_tree: bool = False
     ) -> tuple[EndpointId, ...]:
-        """Return the peers of ``lazy`` that get the payload at once instead of its announcement."""
+        """Return the peers in ``lazy`` that should receive the payload itself instead of an IHave."""
         if len(content) > self._max_content_bytes:
             return ()
         if self._budget.wait_s(now, 0.0) < MAX_DEBT_S:

@@ -1,7 +1,8 @@
 """Inputs and effects of the gossip core, all immutable.
 
-``Received``, ``Send`` and ``Delivered`` are tuples because they are made once per message (0.23 µs against
-0.41 µs for a frozen dataclass, measured). Tuples compare equal whatever their class: match on types.
+``Received``, ``Send`` and ``Delivered`` are created for every message, so they are named tuples: a tuple
+takes 0.23 µs to build, a frozen dataclass 0.41 µs. Tuples of different classes can compare equal, so tell
+them apart by type.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class DownReason(StrEnum):
-    """Why a peer stopped being our neighbor; values of ``reason`` in the API's ``topic.neighbor_down``."""
+    """Why a peer stopped being our neighbor. The ``topic.neighbor_down`` event reports it as ``reason``."""
 
     EVICTED = "evicted"  # We dropped the peer to free its slot, or because the application blocked it.
     LEFT = "left"  # The peer left the topic.
@@ -61,7 +62,7 @@ class Broadcast(Struct, frozen=True):
 
 
 class Received(NamedTuple):
-    """A decoded message. ``peer`` is the authenticated sender; ids inside are valid Ed25519 points."""
+    """A decoded message from the authenticated ``peer``. All peer ids in it are valid Ed25519 keys."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -84,13 +85,13 @@ class SetOwnData(Struct, frozen=True):
 
 
 class SetPinned(Struct, frozen=True):
-    """Replace the list of pinned peers, which are never evicted to make room."""
+    """Replace the list of pinned peers, which are never evicted to make room for another neighbor."""
 
     peers: tuple[EndpointId, ...]
 
 
 class SetBlocked(Struct, frozen=True):
-    """Replace the list of blocked peers: dropped as neighbors, never contacted, their messages ignored."""
+    """Replace the list of blocked peers. We disconnect them, never dial them and ignore their messages."""
 
     peers: tuple[EndpointId, ...]
 
@@ -158,7 +159,7 @@ class Send(NamedTuple):
 
 
 class DropPeer(Struct, frozen=True):
-    """``topic_id`` no longer needs ``peer``: finish our stream of this topic, keep the connection."""
+    """The topic no longer needs ``peer``. Finish the topic's stream, but keep the connection open."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -199,7 +200,7 @@ class Delivered(NamedTuple):
 
 
 class PeerDataLearned(Struct, frozen=True):
-    """Tells the I/O layer where to dial ``peer``; ``data`` is its unverified addresses, never empty."""
+    """Tells the I/O layer where to dial ``peer``. ``data`` encodes unverified addresses and is not empty."""
 
     peer: EndpointId
     data: bytes

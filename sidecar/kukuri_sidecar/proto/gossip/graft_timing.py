@@ -1,6 +1,6 @@
-"""Graft timeouts, learned from how long announced payloads took to arrive.
+"""Graft timeouts that adapt to the measured delay between an IHave and its payload.
 
-Upstream's fixed timeouts (80 and 40 ms) cause duplicates when a topic has many publishers.
+iroh-gossip's fixed timeouts (80 and 40 ms) cause duplicates when a topic has many publishers.
 """
 
 from __future__ import annotations
@@ -9,23 +9,25 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
 SAMPLES = 64  # the timeouts are computed from this many recent delays
-# The configured timeout counts as this many samples when it is averaged with the measured timeout.
+# The Graft timeout is a weighted average of the configured and the measured value. The configured value
+# weighs as much as this many samples.
 PRIOR = 32
 # Timeouts are recomputed only once per this many samples, because sorting the samples costs 3 µs.
 REFRESH_EVERY = 8
-# If fewer than this fraction of payloads arrive after their IHave, a late payload is probably lost, so the
-# minimum Graft timeout is used.
+# Threshold on the fraction of payloads that arrive after their IHave. Below it, an IHave without a payload
+# probably means loss, so we use the minimum Graft timeout.
 RARE = 1 / 16
-# We remember this many payloads that we fetched by Graft. If such a payload later arrives again, it was only
-# delayed, and that delay is used to adapt the Graft timeout.
+# We remember this many payloads that we fetched by Graft. A later duplicate shows how late the original was,
+# and that delay adjusts the Graft timeout.
 MAX_REMEMBERED_REPAIRS = 256
 
 
 class GraftTiming:
-    """Two timeouts: ``timeout_s`` from the first IHave to the first Graft, ``retry_s`` to the next Graft.
+    """Estimates how long to wait before the first Graft (``timeout_s``) and between Grafts (``retry_s``).
 
-    The timeout is a multiple of the median delay. The 95th percentile would create a feedback loop: after a
-    link breaks, delays include other nodes' Graft timeouts, so all timeouts would grow to the maximum.
+    The timeout is a multiple of the median delay from IHave to payload. Using the 95th percentile would
+    create a feedback loop. After a link breaks, the longest delays include other nodes' Graft timeouts, so
+    all timeouts would grow to the maximum.
     """
 
     __slots__ = ("_config", "_count", "_late", "_patience_s", "_repairs", "_samples", "retry_s")
@@ -34,7 +36,7 @@ class GraftTiming:
         self._config = config
         self._samples: list[float] = []
         self._count = 0
-        # Maps the id of each payload fetched by Graft to the time of its first IHave.
+        # Key: the id of a payload that we fetched by Graft. Value: the arrival time of its first IHave.
         self._repairs: dict[MessageId, float] = {}
         self._late = 1.0  # Moving average of the share of payloads that arrived after their IHave.
         self._patience_s = config.graft_timeout_s
@@ -61,19 +63,19 @@ class GraftTiming:
         return len(self._repairs)
 
     def repaired(self, message_id: MessageId, heard_at: float) -> None:
-        """Record that a Graft brought the payload that was first announced at ``heard_at``."""
+        """Record that we fetched a payload by Graft. ``heard_at`` is the time of its first IHave."""
         self._repairs[message_id] = heard_at
         if len(self._repairs) > MAX_REMEMBERED_REPAIRS:
             del self._repairs[next(iter(self._repairs))]
 
     def came_again(self, message_id: MessageId, now: float) -> None:
-        """Record a duplicate; if we fetched that payload by Graft, use the duplicate's delay as a sample."""
+        """Handle a duplicate payload. If we had fetched it by Graft, record how late the original was."""
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)
 
     def add(self, delay_s: float) -> None:
-        """Add a sample: the time from the first IHave until the payload came, other than by a Graft."""
+        """Record the delay between a payload's first IHave and its unrequested arrival."""
         if not self._config.adaptive_graft:
             return
         if len(self._samples) < SAMPLES:

@@ -1,7 +1,6 @@
 """HyParView membership for one topic (Leitão et al., DSN 2007), wire-compatible with iroh-gossip v0.101.0.
 
-Sans-IO: knows peers by id only, and nothing of connections or broadcast. "p. n" in comments is a page of the
-paper.
+This module does no I/O and identifies peers only by id.
 """
 
 from __future__ import annotations
@@ -40,8 +39,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-# The delay between attempts to fill free neighbor slots grows by this factor. It is small because many
-# attempts are needed: after many joins only one peer in five has a free slot.
+# Backoff factor between attempts to fill free neighbor slots. It is small because most attempts fail: after a
+# wave of joins, only one peer in five has a free slot.
 REFILL_BACKOFF = 1.5
 
 
@@ -112,12 +111,12 @@ class HyParView:
         self.active: dict[EndpointId, None] = {}
         # The neighbors that we requested on our own initiative, oldest first.
         self.chosen: dict[EndpointId, None] = {}
-        # Encoded addresses of the peers that are in a view or whose connection we still need.
+        # Encoded addresses of our neighbors, our passive peers and the other peers that we are contacting.
         self._peer_data: dict[EndpointId, bytes] = {}
         self.passive = PassiveView(config, rng, self._peer_data)
         self._seekers = Seekers(limit=config.max_seekers, keep_s=config.seeker_s)
         self._pending = Requests(config.request_timeout_s)
-        # Maps each peer to the time when we last accepted it as a neighbor, oldest first.
+        # Key: a peer. Value: when we last accepted it as a neighbor. The oldest comes first.
         self._answered: dict[EndpointId, float] = {}
         self._holds: dict[EndpointId, _Hold] = {}
         self._joins = Buckets(
@@ -201,7 +200,7 @@ class HyParView:
             self._forget_data(peer)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict from the name of each resource limit to (current usage, limit)."""
+        """Return (current usage, maximum) for each resource limit, keyed by the limit's name."""
         config = self._config
         rated = max(len(self._joins), len(self._high_requests), len(self._answered))
         return {
@@ -221,7 +220,7 @@ class HyParView:
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
-        """Return whether ``sender`` is new in the topic: it sent a Join, or a ForwardJoin named it."""
+        """Return whether ``sender`` is just joining the topic, as shown by its Join or by a ForwardJoin."""
         if isinstance(message, Join):
             return True
         request = self._pending.get(sender)
@@ -305,7 +304,7 @@ class HyParView:
         hops = min(message.ttl, self._config.active_walk_hops)
         if peer in self.active:
             self._learn(peer, data, out)
-            # A neighbor that joins again has lost its state: tell it that we are neighbors.
+            # The neighbor is joining again, so it has forgotten us. Send it a new Neighbor request.
             self._request(peer, Priority.HIGH, now, out, data=data)
         elif hops == 0 or len(self.active) <= 1:
             # As in iroh-gossip, and unlike in the paper, the peer becomes a neighbor only when it answers.
@@ -325,8 +324,8 @@ class HyParView:
     ) -> bool:
         request = self._pending.pop(sender, None)
         hold = self._holds.pop(sender, None)
-        # A Neighbor message right after we accepted the sender is only its confirmation, not a new request.
-        # So we do not confirm it again, and we evict no neighbor for it.
+        # A peer may reply to our acceptance with another Neighbor message. That echo is not a new request, so
+        # it gets no reply and must not evict a neighbor.
         is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
         if sender in self.active:
             self._learn(sender, message.data, out)
@@ -473,9 +472,9 @@ class HyParView:
     def _pick_victim(self) -> EndpointId | None:
         """Pick a random neighbor to evict.
 
-        Pinned peers and ``config.protected`` other neighbors are exempt, so that an attacker cannot replace
-        them. Neighbors that we chose ourselves are exempted first, then the oldest. A full view always leaves
-        at least one neighbor evictable.
+        To resist eclipse attacks, we protect the pinned peers plus ``config.protected`` other neighbors.
+        Protection goes first to neighbors that we chose ourselves, then to the oldest. In a full view, at
+        least one neighbor stays unprotected.
         """
         pinned = [p for p in self.active if p in self._policy.pinned]
         others = [p for p in (*self.chosen, *self.active) if p not in self._policy.pinned]
@@ -547,13 +546,13 @@ class HyParView:
             self.due = min(self.due, self._refill_at)
 
     def _schedule_shuffle(self, now: float) -> None:
-        """Shuffle early if the active view is not full: a new member may know one peer only."""
+        """Bring the next Shuffle forward if the active view is not full, to learn of more peers."""
         if len(self.active) < self._config.active_view:
             self._shuffle_at = min(self._shuffle_at, now + self._shuffle_delay_s)
             self.due = min(self.due, self._shuffle_at)
 
     def _seeking(self, now: float) -> list[EndpointId]:
-        """Return the non-neighbors whose Join or Neighbor request we recently refused, newest first."""
+        """Return the peers that we recently refused as neighbors and could still accept, newest first."""
         return [p for p in self._seekers.fresh(now) if p not in self.active and self.is_eligible(p)]
 
     def _ask_first(self, now: float, skip: EndpointId | None) -> list[EndpointId]:
@@ -566,9 +565,9 @@ class HyParView:
         return [peer for peer in likely if peer not in self._pending and peer != skip]
 
     def _introduce(self, peer: EndpointId, now: float) -> PeerWithData | None:
-        """Pick a peer that we recently refused as a neighbor, so that ``peer`` can connect to it instead.
+        """Pick another peer that needs a neighbor, to recommend it to ``peer``.
 
-        Each refused peer is recommended only once.
+        The candidates are the peers that we recently refused. Each is recommended only once.
         """
         other = next((seeker for seeker in self._seeking(now) if seeker != peer), None)
         return None if other is None else PeerWithData(other, self._seekers.take(other))
@@ -600,10 +599,10 @@ class HyParView:
         return True
 
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
-        """Tell a new neighbor that it is accepted.
+        """Send a Neighbor message to tell ``peer`` that we accepted it.
 
-        iroh-gossip counts this answer as a pending request, which blocks one of its neighbor slots. We do so
-        only with ``answers_stay_pending``, as it lowers the average from 4.95 to 4.46 of 5 neighbors.
+        iroh-gossip tracks this reply as a pending request, which occupies a neighbor slot. That lowers the
+        average number of neighbors from 4.95 to 4.46, so we imitate it only with ``answers_stay_pending``.
         """
         if self._config.answers_stay_pending:
             if peer in self._pending:

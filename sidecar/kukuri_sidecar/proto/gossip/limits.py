@@ -1,6 +1,6 @@
-"""Per-peer rate limits and shared totals of the gossip core.
+"""Per-peer rate limits and cross-topic counters of the gossip core.
 
-They only count; the caller decides what to drop.
+These classes only count; the caller decides what to drop.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 
 class Buckets:
-    """One token bucket per peer, full at first.
+    """One token bucket per peer, initially full.
 
-    Beyond ``limit`` peers the least recently used is forgotten.
+    At most ``limit`` buckets are kept; the least recently used is evicted.
     """
 
     __slots__ = ("_burst", "_levels", "_limit", "_rate")
@@ -22,7 +22,7 @@ class Buckets:
         self._rate = per_s
         self._burst = burst
         self._limit = limit
-        # Maps each peer to (tokens left, time of the last update).
+        # Key: a peer. Value: (tokens left, time of the last update).
         self._levels: dict[EndpointId, tuple[float, float]] = {}
 
     def __len__(self) -> int:
@@ -43,7 +43,7 @@ _ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0
 
 
 class GraftAnswers:
-    """Limits our answers to a peer's Grafts to ``per_s`` a second and to ``of_one`` per message id."""
+    """Limits the Grafts that we answer for each peer: ``per_s`` per second and ``of_one`` per message."""
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 

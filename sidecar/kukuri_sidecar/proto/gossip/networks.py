@@ -1,4 +1,4 @@
-"""Finds a peer's public network. Limits apply per network, as an attacker easily gets many addresses."""
+"""Finds a peer's public subnet. We limit peers per subnet because attackers easily get many addresses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CACHED = 256  # This cache size covers all active and passive peers of a few top
 def network_of(data: bytes) -> str | None:
     """Return the /24 or /48 of the first public address encoded in ``data``, or None if there is none.
 
-    Private addresses do not count: all peers on one local network share them.
+    Private addresses are skipped, because all honest peers on a LAN share one subnet.
     """
     try:
         addresses = decode_peer_data(data).addresses

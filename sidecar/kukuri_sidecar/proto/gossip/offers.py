@@ -17,18 +17,20 @@ OFFER_S = 0.5
 
 
 class Offers(dict[EndpointId, float]):
-    """Maps each new neighbor to the time until which its IHaves may list messages from before our join.
+    """Filters messages that predate our join out of the first IHaves of new neighbors.
 
-    Entries are added only while we are new in the topic: after a lost connection we do want old messages.
-    ``past_s`` is how long members cache payloads, or 0 if they do not announce them to new neighbors.
+    Key: a new neighbor. Value: the time at which we stop filtering its IHaves.
+
+    We filter only during our first ``past_s`` seconds in the topic; after that, the old messages have left
+    all caches. Pass 0 if members do not announce cached messages.
     """
 
     __slots__ = ("_entered_at", "_past_s")
 
     def __init__(self, past_s: float) -> None:
         self._past_s = past_s
-        # The time when we got our first neighbor. A lost connection sets it to -inf, so that IHaves for old
-        # messages are no longer ignored.
+        # When we got our first neighbor. Losing a connection sets this to -inf, which turns off the filtering
+        # of old messages.
         self._entered_at = inf
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
@@ -38,14 +40,15 @@ class Offers(dict[EndpointId, float]):
             self[peer] = now + OFFER_S
 
     def is_past(self, now: float) -> bool:
-        """Return whether announcements by non-neighbors are about messages from before our join.
+        """Return whether we joined so recently that an IHave from a non-neighbor must predate our join.
 
-        Non-neighbors only send partition probes, whose messages are at least ``MIN_PROBE_AGE_S`` old.
+        Non-neighbors send IHaves only to detect partitions. They announce messages that are at least
+        ``MIN_PROBE_AGE_S`` old.
         """
         return self._entered_at <= now < self._entered_at + MIN_PROBE_AGE_S
 
     def cut_off(self) -> None:
-        """Stop filtering old messages out of IHaves: after a lost connection we may have missed them."""
+        """Stop ignoring IHaves for old messages, because we lost a connection and may have missed some."""
         self._entered_at = -inf
         self.clear()
 
@@ -56,9 +59,10 @@ class Offers(dict[EndpointId, float]):
         seen: Container[bytes],
         now: float,
     ) -> tuple[tuple[MessageId, int], ...]:
-        """Return ``items`` without the messages from before our join. ``sender`` must be a key of this dict.
+        """Return the IHave ``items`` without the messages that predate our join.
 
-        The items are in chronological order, so all before the first id in ``seen`` count as too old.
+        The items are in chronological order, so we drop everything before the first id that we have seen.
+        ``sender`` must be a key of this dict.
         """
         if now < self[sender]:
             known = next((i for i, (message_id, _) in enumerate(items) if message_id in seen), None)

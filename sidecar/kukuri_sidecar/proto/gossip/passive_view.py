@@ -1,4 +1,4 @@
-"""HyParView's passive view, with the source of each entry and a reserve of evicted peers."""
+"""HyParView's passive view: the backup peers that can replace a lost neighbor."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class PassiveView:
-    """At most ``config.passive_view`` peers, and a reserve of those evicted from a full view.
+    """Holds up to ``config.passive_view`` backup peers, and keeps evicted peers as a fallback.
 
-    Limits per source and per network keep an attacker from filling the view. ``data`` maps peers to their
-    encoded addresses and belongs to the caller.
+    To keep an attacker from filling the view, we limit the peers per subnet and the peers learned from one
+    sender. ``data`` is the caller's dict of each peer's encoded addresses.
     """
 
     __slots__ = ("_data", "_reserve", "_rng", "config", "leaving", "refused", "sources", "tips")
 
     def __init__(self, config: MembershipConfig, rng: Rng, data: Mapping[EndpointId, bytes]) -> None:
         self.config = config
-        # Maps each peer to the peer that told us of it, or to None if we met it ourselves.
+        # Key: a passive peer. Value: the peer that told us about it, or None if we know it first-hand.
         self.sources: dict[EndpointId, EndpointId | None] = {}
-        # These peers sent or were sent a Disconnect, so the close of their connection is not a failure.
+        # We exchanged a Disconnect with these peers, so a closed connection does not mean that they failed.
         self.leaving: dict[EndpointId, None] = {}
         # These peers have refused our Neighbor request since the last shuffle.
         self.refused: dict[EndpointId, None] = {}
         # Peers that other members recommended as having a free neighbor slot.
         self.tips: dict[EndpointId, None] = {}
-        # Entries evicted from ``sources``, oldest first, kept as a fallback.
+        # Peers evicted from the passive view, oldest first, kept as a fallback. Values are as in ``sources``.
         self._reserve: dict[EndpointId, EndpointId | None] = {}
         self._rng = rng
         self._data = data
@@ -68,7 +68,7 @@ class PassiveView:
         return [peer for peer in evicted if peer is not None]
 
     def remove(self, peer: EndpointId) -> None:
-        """Remove a peer that is dead, blocked or a neighbor now."""
+        """Remove a peer that has failed, been blocked or become a neighbor."""
         self.sources.pop(peer, None)
         self.leaving.pop(peer, None)
         self.refused.pop(peer, None)

@@ -25,7 +25,7 @@ class TopicPayloads:
     __slots__ = ("_gone", "_oldest_at", "_pieces", "_starts", "content_bytes")
 
     def __init__(self) -> None:
-        # Maps each message id to its position: buffer number * PIECE_BYTES + offset within that buffer.
+        # Key: a message id. Value: the payload's position, as buffer number * PIECE_BYTES + offset.
         self._starts: dict[bytes, int] = {}
         self._pieces: deque[bytearray] = deque()
         self._gone = 0  # Number of buffers removed from the front of ``_pieces`` so far.
@@ -49,7 +49,7 @@ class TopicPayloads:
         return bytes(piece[at : at + size]), hops
 
     def newest(self, most: int) -> list[tuple[bytes, int]]:
-        """Return (message id, hop count) of up to ``most`` of the newest payloads, in order of arrival."""
+        """Return (message id, hop count) for the newest payloads, oldest first; ``most`` caps the count."""
         starts = list(islice(reversed(self._starts.values()), most))
         heads = [_HEAD.unpack_from(*self._find(start)) for start in reversed(starts)]
         return [(message_id, hops) for _, message_id, hops, _ in heads]
@@ -99,7 +99,7 @@ class TopicPayloads:
 class PayloadCache:
     """Payloads of all topics, with one ``TopicPayloads`` per topic.
 
-    The oldest are evicted first, by age and by total size.
+    A payload is evicted when it expires. If the cache is full, the oldest payloads are evicted early.
     """
 
     __slots__ = ("_keep_s", "_line", "_max_bytes", "used_bytes")

@@ -1,8 +1,7 @@
 """PlumTree broadcast for one topic (Leitão et al., SRDS 2007), wire-compatible with iroh-gossip v0.101.0.
 
-Eager neighbors get payloads, lazy ones announcements (IHave). A payload that was announced and does not
-arrive is requested (Graft); a duplicate makes its link lazy (Prune). "p. n" in comments is a page of the
-paper.
+Eager neighbors get payloads, and lazy neighbors get announcements (IHave). If an announced payload does not
+arrive, we request it (Graft). If a neighbor sends a duplicate, we make the link lazy (Prune).
 """
 
 from __future__ import annotations
@@ -40,13 +39,13 @@ Peers = tuple[EndpointId, ...]
 
 # The hop count is a u16 on the wire. We stop counting at this value; iroh-gossip does not check for overflow.
 MAX_ROUND = 0xFFFF
-# The neighbors to forward to are cached for this many senders. Few entries are needed, because nearly all
-# payloads come from our own neighbors.
+# We cache the forwarding targets for this many senders. A small cache suffices, because nearly all payloads
+# come from our own neighbors.
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# This special Graft asks a neighbor to forward all payloads again, even those that it expects us to get from
-# another peer. We send it after losing a neighbor, which may have been that other peer.
+# Neighbors skip payloads that we normally get from another peer. This special Graft tells them to stop
+# skipping. We send it when we lose a neighbor.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -57,11 +56,11 @@ class _Missing:
 
     def __init__(self, heard_at: float) -> None:
         self.heard_at = heard_at
-        # Maps each peer that announced the payload to the hop count in its IHave, oldest first.
+        # Key: a peer that announced the payload. Value: the hop count in its IHave. The oldest comes first.
         self.sources: dict[EndpointId, int] = {}
-        # This is the peer whose answer to our Graft we are waiting for, if any.
+        # The peer that has yet to answer our Graft for this payload, if any.
         self.asked: EndpointId | None = None
-        # When to send the next Graft; heap entries for this payload with another time are stale.
+        # When to send the next Graft for this payload.
         self.due = inf
 
 
@@ -70,7 +69,7 @@ class PlumTree:
 
     Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
 
-    Every neighbor is in either ``eager`` or ``lazy``. Non-neighbors get answers but never enter these sets;
+    Every neighbor is in either ``eager`` or ``lazy``. We answer non-neighbors but keep them out of both sets.
     iroh-gossip adds them and later dials them needlessly.
     """
 
@@ -144,7 +143,8 @@ class PlumTree:
         self.timing = GraftTiming(config)
         self._offers = Offers(config.cache_s if config.max_offered else 0.0)
         self._shelf = TopicPayloads()
-        # Caches the (eager, lazy) neighbors to forward to, per sender; the key None is for our own messages.
+        # Cache of forwarding targets. Key: a payload's sender, or None for our own payloads. Value: the eager
+        # and the lazy neighbors, without that sender.
         self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}
         self._announcements = Announcements(
             topic_id, wait_s=config.dispatch_s, ids_per_frame=self._ids_per_frame
@@ -160,18 +160,18 @@ class PlumTree:
         # Heap of Graft timers. An entry is stale if its time differs from its message's ``due``.
         self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
-        # Only duplicates of the message with this id may prune eager links, because pruning on several
-        # messages at once would split the tree.
+        # The id of the one message whose duplicates currently trigger Prunes. Pruning on several messages at
+        # once would split the tree.
         self._steering: bytes = b""
-        # After this time, the next new message is chosen as the one whose duplicates may prune links.
+        # At this time ``_steering`` expires, and the next new message replaces it.
         self._steers_until = -inf
-        # True while every neighbor, eager or lazy, is sent full payloads. The tree then matters little, so
-        # links are pruned less often.
+        # True while we push payloads to all neighbors, lazy ones included. We then prune less often, because
+        # delivery hardly depends on the tree.
         self._rests = False
         # Until this time the Graft timeout is shortened, because an eager neighbor has left.
         self._cut_until = -inf
-        # Candidate for a shorter path: (neighbor that announced fewer hops, neighbor that sends the payloads
-        # now, number of consecutive times that we saw this pair).
+        # Tracks a possibly shorter path: (neighbor that announced fewer hops, neighbor that it would replace,
+        # number of consecutive observations).
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -187,7 +187,7 @@ class PlumTree:
     # --- neighbors ---------------------------------------------------------------------------------------
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Add a neighbor as eager: payloads flow until one side prunes."""
+        """Add a new neighbor as an eager peer. It receives full payloads until the link is pruned."""
         self.eager[peer] = None
         self._targets.clear()
         self._offers.neighbor_up(peer, now)
@@ -198,19 +198,19 @@ class PlumTree:
             self._announce((peer,), MessageId(message_id), hops, now)
 
     def withheld(self, peer: EndpointId, message_id: MessageId, hops: int, now: float) -> None:
-        """Send ``peer`` an IHave for a payload that was dropped from its send queue, if still cached."""
+        """Send ``peer`` an IHave for a payload that its send queue dropped, if we still have the payload."""
         if message_id in self._shelf:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """Stop ignoring IHaves for old messages, which we may have missed because a connection was lost."""
+        """Stop ignoring IHaves for old messages, because we lost a connection and may have missed some."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
         """Remove a neighbor and forget its IHaves.
 
-        We may have relied on it for some publishers' messages, so the remaining sidecar neighbors are asked
-        to forward all payloads to us again.
+        Other neighbors may be skipping payloads that we used to get from this one. We ask them to forward
+        everything again.
         """
         self._offers.pop(peer, None)
         if peer in self.eager:
@@ -237,7 +237,7 @@ class PlumTree:
                 self._drop_missing(message_id, missing)
 
     def close(self) -> None:
-        """Free what this topic holds in the caches and limits that all topics share."""
+        """Release this topic's share of the caches and quotas that span all topics."""
         for peer in (*self.eager, *self.lazy):
             self._trees.forget(peer)
         self._payloads.empty(self._shelf)
@@ -263,7 +263,7 @@ class PlumTree:
         self.seen.add(message_id, now)
         self._steer(message_id, content, now)
         if not self.eager:
-            # Make all neighbors eager, or none would get the payload before requesting it with a Graft.
+            # Without an eager neighbor, nobody would get the payload right away. Make all neighbors eager.
             for peer in tuple(self.lazy):
                 self._to_eager(peer)
         self._spread(message, *self._receivers(None), now, out)
@@ -326,9 +326,9 @@ class PlumTree:
         out.append(Delivered(self._topic_id, message_id, content, sender, hops))
 
     def skipped(self, sender: EndpointId, message_id: MessageId, now: float) -> None:
-        """Count an oversize payload as the answer to our Graft, so that its sender is not penalized.
+        """Handle a payload that was too large to read. It still counts as the sender's answer to our Graft.
 
-        The id is not marked as seen: it is unverified, so a peer could suppress any message that way.
+        We do not mark the id as seen. The id is unverified, so a peer could otherwise suppress any message.
         """
         if self._unkept.due != inf:
             self._unkept.brought(sender, now)
@@ -407,7 +407,7 @@ class PlumTree:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict from the name of each resource limit to (current usage, limit)."""
+        """Return (current usage, maximum) for each resource limit, keyed by the limit's name."""
         config, promised, in_flight = self._config, self._promised.values(), self._in_flight.values()
         rated = max(len(self._ids_rate), self._answers.peers)
         return {
@@ -431,8 +431,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # Stop filtering old messages out of this peer's IHaves. A link is pruned only after it has carried
-        # payloads, so the peer's initial IHaves for its cached messages have already arrived.
+        # Stop filtering old messages out of this peer's IHaves. A peer announces old messages only on a new
+        # link, and a pruned link has already carried payloads.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -442,8 +442,8 @@ class PlumTree:
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
         """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        Sidecars also push small payloads over lazy links on purpose. Such a payload makes the link eager only
-        if it is the one message that may currently change the tree (``_steering``).
+        A small payload may have been sent in place of an IHave. In that case we change the link only for the
+        message that currently shapes the tree (``_steering``).
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -465,22 +465,21 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Decide whether this message becomes the one whose duplicates may prune links; see ``_steers``."""
+        """Decide whether this new message replaces ``_steering``, whose duplicates trigger Prunes."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._rests and not is_copied):
             self._steering = message_id
-            # The tree's shape matters little while even lazy neighbors are all sent full payloads.
+            # Prune less often if all neighbors get full payloads anyway.
             self._rests = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
             self._steers_until = now + (self._config.calm_steer_s if self._rests else self._config.steer_s)
 
     def _steers(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the tree.
 
-        Pruning on the duplicates of one message leaves a spanning tree; pruning on several concurrent
-        messages does not. After a burst, iroh-gossip has pruned nearly all links and must request one payload
-        in five. So only the message with the smallest id in each ``steer_s`` interval may prune. All nodes
-        see about the same messages, so they agree on this choice.
+        Only the message with the smallest id in each ``steer_s`` interval qualifies. All nodes see about the
+        same messages, so they agree on it. Pruning on one message leaves a spanning tree, but pruning on
+        concurrent messages does not. That is why iroh-gossip must request one payload in five after a burst.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -502,10 +501,10 @@ class PlumTree:
     def _spread(
         self, message: Gossip, eager: Peers, lazy: Peers, now: float, out: list[GossipEffect]
     ) -> None:
-        """Send a new payload to ``eager`` and to the lazy neighbors that accept payloads; IHave to the rest.
+        """Forward a new payload to the ``eager`` neighbors and announce it to the ``lazy`` neighbors.
 
-        A neighbor that is known to get this publisher's messages from another peer is only sent a delayed
-        IHave, as a fallback.
+        There are two exceptions for small payloads. A lazy neighbor gets the payload itself if it supports
+        that. A neighbor with another source for this publisher gets only a delayed IHave.
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -640,8 +639,8 @@ class PlumTree:
     ) -> None:
         """Handle the arrival of a payload that an IHave had announced.
 
-        Its delay updates the Graft timeout. A neighbor that repeatedly announced a much lower hop count
-        replaces ``sender`` as an eager peer.
+        The delay since the IHave adjusts the Graft timeout. If another neighbor keeps announcing much lower
+        hop counts, it replaces ``sender`` as an eager peer.
         """
         message_id = onward.id
         if missing.asked == sender:
@@ -664,8 +663,8 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # Unlike iroh-gossip, send the Graft even if we treat ``best`` as eager: its IHave shows that it
-        # treats us as lazy.
+        # ``best`` sent us an IHave, so it considers the link lazy. Unlike iroh-gossip, we therefore send the
+        # Graft even if our side of the link is already eager.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))

@@ -23,8 +23,7 @@ from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 PROBE_ROUND = 1  # Hop count in a probe's IHave; any plausible value will do.
-# One probe in this many goes to a peer in the passive view. The other probes go to known members that are in
-# neither view.
+# One in this many partition probes targets a passive peer. The rest target members outside both views.
 KNOWN_EVERY = 4
 # Limit on remembered probes. Few are needed: one is sent every 20 s, and answers come within a second.
 MAX_PROBED = 16
@@ -69,21 +68,22 @@ class Probe:
         self._members: dict[EndpointId, _Member] = {}
         # Members of the topic that discovery found, oldest first.
         self._discovered: dict[EndpointId, None] = {}
-        # (Time seen, id) of recent messages for use in probes: at most one per second, oldest first.
+        # Recent messages that a probe may announce, as (time seen, id), oldest first. We add at most one per
+        # second.
         self._messages: deque[tuple[float, MessageId]] = deque()
-        # Maps each probed peer to the message that we announced to it, oldest first.
+        # Key: a peer that we probed. Value: the id of the message in the probe. The oldest comes first.
         self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        # Earliest time at which ``note_message`` should be called again.
+        # The earliest time at which we store another message id for probes (see ``note_message``).
         self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
     # --- what happens in the topic -----------------------------------------------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
-        """Store a message id for later probes. Call only if ``now >= note_at``, at most once a second."""
+        """Store a message id for later partition probes. Call this only if ``now >= note_at``."""
         self.note_at = now + 1.0
         self._messages.append((now, message_id))
         while self._messages[0][0] < now - self._config.max_age_s:
@@ -130,7 +130,7 @@ class Probe:
     ) -> bool:
         """Handle a Graft; return whether we should send ``sender`` a Join to heal a partition.
 
-        A peer that requests the message announced in our probe has missed that message, so it is probably in
+        Our probes announce a message that every member should have. A peer that requests it is probably in
         another partition.
         """
         if message_id is None or self._probed.get(sender) != message_id:
@@ -140,7 +140,7 @@ class Probe:
         return sender not in membership.active and self._joins.take(now)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return a dict from the name of each resource limit to (current usage, limit)."""
+        """Return (current usage, maximum) for each resource limit, keyed by the limit's name."""
         return {
             "gossip.remembered": (len(self._members), self._config.max_remembered),
             "gossip.discovered": (len(self._discovered), self._config.max_discovered),
@@ -152,7 +152,7 @@ class Probe:
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
         """Probe one peer for a partition.
 
-        Without neighbors or a suitable message, a rate-limited Join may be sent instead.
+        If we have no neighbors or no message to announce, we may send a rate-limited Join instead.
         """
         config = self._config
         is_lonely = not membership.active
@@ -189,7 +189,7 @@ class Probe:
         out.append(Send((target,), self._topic_id, IHave(((message_id, PROBE_ROUND),))))
 
     def _tell_address(self, target: EndpointId, out: list[GossipEffect]) -> None:
-        """Emit the stored addresses of ``target``, so that the driver can dial it."""
+        """Emit the stored addresses of ``target``, so that the I/O layer can dial it."""
         member = self._members.get(target)
         if member is not None and member.data:
             out.append(PeerDataLearned(target, member.data))

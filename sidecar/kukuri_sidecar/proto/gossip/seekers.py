@@ -1,6 +1,6 @@
-"""Remembers peers that we refused as neighbors, so that we can suggest them to each other instead.
+"""Remembers the peers that we refused as neighbors, so that we can introduce them to each other.
 
-When nearly all views are full, the few peers with free slots do not find each other by chance.
+When nearly all active views are full, the few peers with free slots rarely find each other by chance.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Seekers:
-    """The last ``limit`` peers that we refused as neighbors; entries expire after ``keep_s`` seconds."""
+    """The last ``limit`` peers that we refused as neighbors. Each is forgotten after ``keep_s`` seconds."""
 
     __slots__ = ("_keep_s", "_limit", "_seekers")
 
     def __init__(self, *, limit: int, keep_s: float) -> None:
         self._limit = limit
         self._keep_s = keep_s
-        # Maps each peer to (time of the refusal, its encoded addresses), oldest first.
+        # Key: a refused peer. Value: (time of the refusal, its encoded addresses). The oldest comes first.
         self._seekers: dict[EndpointId, tuple[float, bytes | None]] = {}
 
     def __len__(self) -> int:

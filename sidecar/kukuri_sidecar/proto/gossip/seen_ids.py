@@ -11,8 +11,7 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Any
 
-# Other members may receive a message after us, so they may still drop it as a duplicate for this long after
-# our own entry has expired.
+# Other members may remember a message id this much longer than we do, because the message reached them later.
 LAG_S = 5.0
 
 
@@ -28,13 +27,13 @@ class SeenIds:
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
-        # Hash table: the key is an id's first 10 bits; the value concatenates ``id[2:10]`` of all ids with
-        # that prefix, oldest first.
+        # The stored ids, in hash buckets. Key: the first 10 bits of an id. Value: the concatenated
+        # ``id[2:10]`` of all ids in the bucket, oldest first.
         self._shelves: dict[int, bytearray] = {}
-        self._where = array("H")  # The ``_shelves`` key of each id, oldest first.
+        self._where = array("H")  # The hash bucket of each id, oldest id first.
         self._came_at = array("d")  # the arrival time of each id, oldest first
-        # Expired ids are kept here for another ``LAG_S`` seconds. Each entry is (time to delete the entry,
-        # hash table like ``_shelves``).
+        # Batches of expired ids, which we keep for another ``LAG_S`` seconds. Each batch is (deletion time,
+        # ids by hash bucket).
         self._expired: list[tuple[float, dict[int, bytearray]]] = []
 
     def __len__(self) -> int:
@@ -71,7 +70,7 @@ class SeenIds:
         self._expired = [entry for entry in self._expired if now < entry[0]]
 
     def forget_oldest(self, count: int) -> dict[int, bytearray]:
-        """Remove up to ``count`` ids, oldest first; return them in the format of ``_shelves``."""
+        """Remove up to ``count`` of the oldest ids, and return them grouped by hash bucket."""
         removed = {}
         for where, gone in Counter(self._where[:count]).items():
             shelf = self._shelves[where]

@@ -1,9 +1,8 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-A publisher's first small message is flooded. A neighbor that sends us a duplicate evidently has another
-source, so we skip that neighbor for later messages of the same tree. A neighbor that got the message from us
-first sends no duplicate, so its link stays in the tree. The remaining links reach every peer, and no control
-messages are needed.
+A publisher's first small message is flooded. If a neighbor sends us a duplicate, it has another source, so we
+skip it for the tree's later messages. A neighbor that depends on us sends no duplicate and stays in the tree.
+The remaining links reach every peer without any control messages.
 """
 
 from __future__ import annotations
@@ -15,15 +14,15 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 MAX_TREES = 1_024  # Limit on per-publisher trees over all topics; messages of an evicted tree are flooded.
 MESSAGES = 16  # A publisher starts a new tree after this many messages, because neighbors change.
-# After a pause this long the next message is flooded again, in case a link of the old tree has failed.
+# A publisher that was idle for this long floods its next message, because its old tree may have broken.
 SILENCE_S = 30.0
-# A neighbor that had to request a payload is sent every payload for this long, because its usual source may
-# be dropping payloads.
+# After a neighbor requests a missing payload, we forward every payload to it for this long. Its usual source
+# may be dropping payloads.
 DOUBT_S = 60.0
 
 
 class SourceTrees:
-    """Tracks, per publisher tree, the neighbors that get its messages from other peers and can be skipped.
+    """Tracks which neighbors we can skip because they get a publisher's messages from another peer.
 
     All topics share one instance, as tree ids are unique.
     """
@@ -31,10 +30,10 @@ class SourceTrees:
     __slots__ = ("_doubted", "_served")
 
     def __init__(self) -> None:
-        # Maps each tree id to the neighbors that get the tree's messages from other peers.
+        # Key: the id of a publisher's tree. Value: the neighbors that get its messages from another peer.
         self._served: dict[bytes, set[EndpointId]] = {}
-        # Maps each neighbor that missed a payload to a deadline. Until then we forward to it even if it seems
-        # to have another source.
+        # Key: a neighbor that recently missed a payload. Value: the time until which we forward every payload
+        # to it.
         self._doubted: dict[EndpointId, float] = {}
 
     def __len__(self) -> int:
@@ -61,7 +60,7 @@ class SourceTrees:
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Forget that ``peer`` has other sources, so that every publisher's messages are forwarded to it."""
+        """Resume forwarding every publisher's messages to ``peer``."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)

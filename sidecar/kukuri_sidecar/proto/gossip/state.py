@@ -89,9 +89,11 @@ class GossipCore:
         accept: Accept | None = None,
         takes_copies: TakesCopies | None = None,
     ) -> None:
-        """``digest`` computes message ids (BLAKE3-256). Without ``accept`` every message is accepted.
+        """Create the gossip state machine of one node.
 
-        ``takes_copies`` tells whether a peer accepts small payloads in place of IHaves; by default none does.
+        ``digest`` computes a message id (BLAKE3-256). ``accept`` filters incoming messages; by default all
+        pass. ``takes_copies`` returns whether a peer accepts small payloads in place of IHaves; by default no
+        peer does.
         """
         self._me = me
         self._rng = rng
@@ -134,7 +136,7 @@ class GossipCore:
         return out
 
     def deadline(self) -> float:
-        """Return the next time ``on_deadline`` must run; may be early, never late."""
+        """Return when to call ``on_deadline`` next. The time may be earlier than needed, but never later."""
         return self._next
 
     def on_deadline(self, now: float) -> list[GossipEffect]:

@@ -1,4 +1,4 @@
-"""One topic: membership, broadcast and partition probe put together."""
+"""Combines the membership, broadcast and partition detection of one topic."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class Topic:
 
     @property
     def due(self) -> float:
-        """The next time ``on_deadline`` must run; may be early, never late."""
+        """When to call ``on_deadline`` next. The time may be earlier than needed, but never later."""
         return min(self.membership.due, self.tree.due, self.probe.due)
 
     def received(
@@ -92,7 +92,7 @@ class Topic:
     ) -> bool:
         """Handle a message; return True if it was a membership message.
 
-        The caller must then check for connections that are no longer needed.
+        After a membership message, the caller must close the connections that no topic needs any more.
         """
         # Gossip is the most frequent type, so it bypasses the match statement, which costs 0.3 µs more.
         if isinstance(message, Gossip):

@@ -10,7 +10,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 # Limit on tracked announcements; beyond it the oldest are dropped without penalizing their senders.
 MAX_UNKEPT = 2_000
-# The time of the last delivery is kept for this many peers, which is more than can be connected.
+# We track the last delivery time of this many peers, which exceeds the connection limit.
 MAX_BRINGERS = 256
 OWN_DELAY_S = 1.0  # If a timer fires this much too late, we assume that our process stalled.
 
@@ -18,9 +18,9 @@ OWN_DELAY_S = 1.0  # If a timer fires this much too late, we assume that our pro
 class UndeliveredAnnouncements:
     """Tracks payloads that a peer announced but did not deliver.
 
-    The peer is blamed only if nobody delivers the payload and the peer has sent no other payload since the
-    announcement, because under overload announcements overtake payloads. A peer that mixes false
-    announcements with real payloads escapes this check, but the other limits still apply.
+    We blame the peer only if nobody delivers the payload. We also excuse a peer that has sent other payloads
+    since, because it may just be overloaded. An attacker can use that to escape this check, but the other
+    limits still apply.
 
     Call ``judge`` at the time ``due``, which is ``patience_s`` after a payload's first announcement.
     """
@@ -48,7 +48,7 @@ class UndeliveredAnnouncements:
         self._look()
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Record that ``peer`` delivered a payload. The call may be skipped while ``due`` is ``inf``."""
+        """Record that ``peer`` delivered a payload. This matters only while announcements are tracked."""
         self._brought_at.pop(peer, None)
         if len(self._brought_at) >= MAX_BRINGERS:
             del self._brought_at[next(iter(self._brought_at))]

@@ -51,11 +51,11 @@ MAX_CRYPTO_BYTES = 64 << 10
 MAX_CRYPTO_RANGES = 64
 TOKEN_BYTES = 16  # Length of a stateless reset token (RFC 9000 section 10.3).
 STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
-MAX_SIZES = 64  # ``acked`` remembers the acknowledged byte count of this many ended streams.
+MAX_SIZES = 64  # ``acked`` can still report the acknowledged byte count of this many ended streams.
 
 
-# Empty placeholders that replace the Initial and Handshake state of a connection after its handshake. All
-# connections can share them, because aioquic drops a packet without keys before it modifies any state.
+# After the handshake, these empty placeholders replace a connection's Initial and Handshake keys and buffers.
+# Sharing them is safe: without keys, aioquic drops a packet before it modifies anything.
 _NO_KEYS = CryptoPair()
 _NO_PACKETS = QuicPacketSpace()
 _NO_PACKETS.discarded = True
@@ -89,14 +89,14 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # The peer's latest ACK delay, counted from our oldest unacknowledged packet.
+        # How long the peer's latest ACK kept our oldest outstanding packet waiting, not counting the RTT.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
         self._reset_key = reset_key
         self._consumed = 0
         self._readings: dict[int, _Reading] = {}
-        # Maps the id of each fully received stream to the bytes that the application has yet to consume.
+        # Key: the id of a fully received stream. Value: how many of its bytes the application has not read.
         self._ended: dict[int, int] = {}
         self._sizes: dict[int, int] = {}
         self._freed: set[int] = set()  # Ids of the streams whose send buffer was freed after a reset.
@@ -139,9 +139,9 @@ class BoundedConnection(QuicConnection):
         return bool(self._handshake_confirmed)
 
     def end_handshake(self) -> None:
-        """Free the handshake state, which is more than half the memory of an idle connection.
+        """Free the handshake's keys and buffers, which take over half the memory of an idle connection.
 
-        Call this only after the handshake is confirmed, when that state is no longer needed.
+        Call this only after the handshake is confirmed.
         """
         self._crypto_buffers.clear()
         self._cryptos_initial = dict.fromkeys(self._cryptos_initial, _NO_KEYS)
@@ -156,7 +156,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def is_answered(self) -> bool:
-        """Return whether any packet of the peer was processed."""
+        """Return whether we have processed at least one packet from the peer."""
         return self._remote_initial_source_connection_id is not None
 
     @property
@@ -170,9 +170,9 @@ class BoundedConnection(QuicConnection):
         return (self.tls.alpn_negotiated or "") if self.has_tls else ""
 
     def release(self) -> None:
-        """Break aioquic's reference cycles, so that 44 KiB are freed at once, not by the garbage collector.
+        """Break aioquic's reference cycles, which frees 44 KiB without waiting for garbage collection.
 
-        Call it after the last datagram was taken for sending. The close reason can still be read.
+        Call this after the final ``datagrams_to_send``. The close reason remains readable.
         """
         library: Any = self  # Typed Any so that aioquic's private callbacks can be cleared.
         for pair in (*self._cryptos.values(), *self._cryptos_initial.values()):
@@ -256,7 +256,7 @@ class BoundedConnection(QuicConnection):
 
     @property
     def pure_acks(self) -> int:
-        """The number of ACK-only packets that we sent and that aioquic still keeps as unacknowledged."""
+        """The number of our ACK-only packets that the peer has not acknowledged."""
         return len(self._space.sent_packets) - self._space.ack_eliciting_in_flight
 
     @property
@@ -298,10 +298,10 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def ended(self, stream_id: int) -> bool:
-        """Release all flow control credit of a stream that the peer reset, even for bytes never received.
+        """Handle RESET_STREAM: return the stream's flow control credit, up to its final size.
 
-        Do not call ``consume`` for the stream afterwards. Returns False if we had sent STOP_SENDING, in which
-        case the application need not be told of the reset.
+        Do not call ``consume`` for the stream afterwards. Returns False if we had sent STOP_SENDING, because
+        the application then needs no reset event.
         """
         reading = self._readings.pop(stream_id, None) or _Reading()
         stream = self._streams.get(stream_id)
@@ -456,7 +456,7 @@ class BoundedConnection(QuicConnection):
         # Disable aioquic's fixed 10 s handshake timeout, because we enforce a configurable timeout.
         self._handshake_deadline = None
         self._space = self._spaces[Epoch.ONE_RTT]
-        # Typed Any because our replacement has the interface of aioquic's class but is no subclass.
+        # Typed Any because PacketWindow replaces an aioquic class without subclassing it.
         window: Any = PacketWindow()
         self._space.received_packets = window
 
@@ -468,8 +468,8 @@ class BoundedConnection(QuicConnection):
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
         # Typed Any because ``sent_time`` is declared optional, although it is always set here.
         sent: Any = self._spaces[context.epoch].sent_packets
-        # The ACK Delay field refers to the largest acknowledged packet. To get the delay of our oldest
-        # outstanding packet, add the time between the sending of the two packets.
+        # The ACK Delay field covers only the largest acknowledged packet. Our oldest outstanding packet
+        # waited longer, so add the difference between their send times.
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)

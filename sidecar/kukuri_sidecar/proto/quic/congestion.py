@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 NAME = "bwmodel"
 
 STARTUP_GAIN = 2.9  # This gain doubles the sending rate every round during start-up, like BBR's 2/ln 2.
-# Start-up ends after STARTUP_PLATEAU_ROUNDS rounds in which the bandwidth has not grown by this factor (BBR
-# draft section 4.3.1).
+# During start-up, a round counts as progress if the bandwidth grows by this factor. Start-up ends after
+# STARTUP_PLATEAU_ROUNDS rounds without progress (BBR draft section 4.3.1).
 STARTUP_GROWTH = 1.25
 STARTUP_PLATEAU_ROUNDS = 3
 # This loss rate ends the start-up phase; we assume that random loss is never so high.
@@ -45,14 +45,14 @@ GAIN_CYCLE = (
     1.1,
     1.1,
 )
-# A loss rate that exceeds the path's random loss rate by more than this margin indicates congestion.
+# Loss indicates congestion if it exceeds the path's random loss rate by more than this margin.
 CHANCE_LOSS_TOLERANCE = 0.02
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
 ROUNDS = 10  # Bandwidth, random loss and ACK bursts are estimated over this many recent rounds.
-# We assume that the bottleneck queue overflowed if a round's loss exceeds OVERRUN_FACTOR * random loss +
-# OVERRUN_LOSS by OVERRUN_SIGMAS standard deviations. Without the statistical margin, false alarms delayed
-# small flows by seconds on a path with 5 % random loss.
+# These constants detect an overflow of the bottleneck queue. The tolerated loss rate is OVERRUN_FACTOR *
+# random loss rate + OVERRUN_LOSS. A round must exceed that rate by OVERRUN_SIGMAS standard deviations to
+# count as an overflow. Without this margin, false alarms delayed small flows by seconds at 5 % random loss.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 # After a queue overflow the window is capped at OVERRUN_CUT times its size, as in BBRv2. The cap then grows
 # by the factor CEILING_GROWTH per round, so the window recovers in about thirty rounds.
@@ -124,8 +124,8 @@ class BandwidthModel(QuicCongestionControl):
 
     def on_bytes_acked(self, size: int, now: float) -> None:
         """Record ``size`` acknowledged bytes, and recompute the window if a round trip has passed."""
-        # When several ACKs arrive together, test for an application-limited sender only at the first. By the
-        # second, the bytes in flight have dropped and even a full window would look underused.
+        # Several ACKs may arrive together. Check for an application-limited sender only on the first ACK: it
+        # reduces the bytes in flight, so even a full window looks underused afterwards.
         if now != self._acked_at:
             self._acked_at, self._burst = now, 0
             if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:

@@ -50,29 +50,30 @@ from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, VIRTUAL, Address, Datagr
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Added to the time passed to aioquic's ``handle_timer``. Called exactly at the loss deadline, aioquic may
-# declare nothing lost and set the same deadline again, which would loop for ever.
+# We add this offset to the time that we pass to aioquic's ``handle_timer``. Exactly at the loss deadline,
+# aioquic may declare nothing lost and set the same deadline again, causing an endless loop.
 TIMER_NUDGE_S = 1e-6
-MIN_TIMER_S = 1e-3  # aioquic's timers are delayed to at least this far in the future, to prevent busy loops.
+MIN_TIMER_S = 1e-3  # Minimum delay of aioquic's next timer, which prevents busy loops.
 KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this fraction, up or down.
 # Send a PING once this many of our ACK-only packets are unacknowledged. The PING elicits an ACK, which lets
 # aioquic free its records of those packets.
 PING_AT_PURE_ACKS = 64
-# Close the connection if more of our ACK-only packets than this are unacknowledged. aioquic's records of that
-# many packets take 1.2 MB and can build up in about 10 s.
+# Limit on our unacknowledged ACK-only packets; exceeding it closes the connection. aioquic keeps a record of
+# each packet, and this many records (1.2 MB) can build up in about 10 s.
 MAX_PURE_ACKS = 2_048
 # After ``ping``, the connection is closed if the peer stays silent for this long. The timeout is short so
 # that we can reconnect within 3 s of a network change.
 PROOF_S = 1.5
 PROOF_RTTS = 5.0  # On a slow path ``ping`` waits this many round trips, which allows for a retransmission.
-PLACES_PER_DIAL = 5  # Up to one in this many connection slots is reserved for outbound dials in progress.
+# Dials in progress may reserve up to ``max_connections // PLACES_PER_DIAL`` connection slots.
+PLACES_PER_DIAL = 5
 # Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
 MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
 
 
 def too_many_connections(limits: QuicLimits) -> LimitReached:
-    """Return the error of a dial for which there is no free connection slot."""
+    """Return the error for a dial that would exceed the connection limit."""
     return LimitReached(
         "too many connections", limit="quic.connections", max=limits.max_connections, retry_at_ms=None
     )
@@ -88,7 +89,7 @@ class Phase(Enum):
 
 @dataclass(slots=True)
 class Table:
-    """State that all connections of an endpoint share."""
+    """The limits, counters, event queue and lookup tables that all connections of an endpoint share."""
 
     limits: QuicLimits
     rng: Rng
@@ -97,7 +98,7 @@ class Table:
     by_cid: dict[bytes, ConnectionCore | ClosedConnection]
     # Ordered set of the connections that may have data to send or a changed deadline.
     dirty: dict[ConnectionCore, None]
-    # Maps each inbound connection that is still handshaking to the client's address.
+    # Inbound handshakes in progress. Key: the connection. Value: the client's address.
     half_open: dict[ConnectionCore, Address] = field(default_factory=dict)
     dials: dict[ConnectionCore, None] = field(default_factory=dict)
     live: int = 0
@@ -115,7 +116,7 @@ class Table:
 
 @dataclass(slots=True)
 class ClosedConnection:
-    """State kept briefly after a close, to answer the peer's late packets with our CONNECTION_CLOSE."""
+    """A recently closed connection, kept to answer the peer's late packets with our CONNECTION_CLOSE."""
 
     cids: list[bytes]
     datagrams: list[Datagram]
@@ -340,14 +341,14 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._stalls_at)
         else:
-            # ``_rests_until`` caches the earlier of the keep-alive and the dead-peer deadline. Traffic can
-            # only postpone these deadlines, so recompute them only when they could be the next to expire.
+            # Recompute the cached keep-alive and dead-peer deadlines only if they may precede aioquic's
+            # timer. A stale value is safe, because traffic only postpones these deadlines.
             if timer >= self._rests_until:
                 self._rests_until = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._rests_until)
         if migration is not None:
             self.due = min(self.due, migration.due)
-        # Sending can cause events too: newly issued connection ids, or a reverted migration.
+        # Sending may have issued connection ids or rolled back a failed migration, so collect those events.
         if quic.has_events or probes:
             self.collect(now)
         return flight + trials if self._paths is None else [*probes, *self._paths.route(flight), *trials]
@@ -359,7 +360,7 @@ class ConnectionCore:
 
     @property
     def is_over(self) -> bool:
-        """Return whether the connection has ended and its last datagrams were taken for sending."""
+        """Return whether the connection has ended and has nothing left to send."""
         return self._is_broken or (self._quic.close_event is not None and not self._quic.is_close_pending)
 
     def restart(self, quic: MultipathConnection) -> None:
@@ -384,7 +385,7 @@ class ConnectionCore:
         return self._responder is not None and self._paths.drop(self._responder)
 
     def dial_error(self) -> SidecarError:
-        """Return the error for the caller of the dial."""
+        """Return the error that explains why the dial failed."""
         return self._failure or HandshakeFailed("the handshake failed", reason="")
 
     def unreachable(self, address: Address) -> None:
@@ -507,7 +508,7 @@ class ConnectionCore:
 
     @property
     def answer_delay_s(self) -> float:
-        """The peer's latest ACK delay, counted from our oldest unacknowledged packet."""
+        """How long the peer's latest ACK kept our oldest outstanding packet waiting, excluding the RTT."""
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
@@ -518,7 +519,7 @@ class ConnectionCore:
         self._quic.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Add a PING to the next packet, which makes a peer running this code skip its ACK delay."""
+        """Add a PING to the next packet, because peers that run this program acknowledge PINGs at once."""
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._touch()
@@ -546,10 +547,10 @@ class ConnectionCore:
         return self._quic.is_waiting_for_ack
 
     def ping(self, now: float) -> None:
-        """Ping the peer after our address may have changed, and close soon if no answer arrives.
+        """Check that the peer still answers after our address changed; close the connection soon if not.
 
-        If the peer is the QUIC server, it migrates to our new address. If the peer is the client, it ignores
-        packets from our new address, so the ping times out.
+        A QUIC server follows us to the new address. A QUIC client ignores packets from that address, so the
+        ping times out.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
@@ -582,9 +583,9 @@ class ConnectionCore:
         return tuple(self._quic.announced.values()) if self.is_iroh and not self.inbound else ()
 
     def probe(self, addresses: Iterable[Address], now: float, *, own: Sequence[SocketAddr] = ()) -> None:
-        """Probe ``addresses`` of an iroh node that we dialled, and migrate to the first that answers.
+        """Probe other ``addresses`` of the iroh server, and migrate to the first address that answers.
 
-        ``own`` lists our addresses, which the node is asked to probe in return for hole punching.
+        For hole punching, pass our addresses as ``own``. We then ask the server to probe them.
         """
         if self.phase is not Phase.LIVE or self.is_closed or self._paths is None or not self.is_iroh:
             return
@@ -691,7 +692,7 @@ class ConnectionCore:
 
     @property
     def _is_unheard(self) -> bool:
-        """Return whether a dial timed out without any answer: then there is no peer to send a close to."""
+        """Return whether the dial timed out without an answer from any address."""
         return self._is_late and self._paths is not None and self._responder is None
 
     @property

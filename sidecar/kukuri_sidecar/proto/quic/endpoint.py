@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from aioquic.quic.configuration import QuicConfiguration
 
 RESET_KEY_LABEL = b"kukuri-sidecar/quic-stateless-reset/1"
-# Limit on closed connections that are remembered to answer late packets; each takes 1-2 KB.
+# We remember at most this many closed connections (1-2 KB each) to answer their late packets.
 MAX_FAREWELLS = 64
 # A closed connection is remembered for this long, about 3 PTO on a slow path (RFC 9000 section 10.2).
 FAREWELL_S = 1.0
@@ -61,7 +61,7 @@ class EndpointCore:
         rng: Rng,
         counters: QuicCounters | None = None,
     ) -> None:
-        """``alpns`` are the protocols for inbound connections; with an empty list none are accepted."""
+        """Create an endpoint that accepts the protocols in ``alpns``; an empty list refuses all clients."""
         silence_library_log()
         congestion.register()
         self.counters = QuicCounters() if counters is None else counters
@@ -135,7 +135,7 @@ class EndpointCore:
         due = [connection for connection in self.connections if now >= connection.due]
         ping_until = now
         if any(one.phase is Phase.LIVE and now >= one.ping_at for one in due):
-            # Send keep-alives that are due within the jitter range now too, so that they share one wake-up.
+            # Send other connections' keep-alives slightly early, so that they all share this wake-up.
             ping_until += 2 * KEEP_ALIVE_JITTER * self._table.limits.keep_alive_s
             due += [one for one in self.live if now < one.due and ping_until >= one.ping_at]
         for connection in due:
@@ -310,11 +310,11 @@ class EndpointCore:
         return connection
 
     def _place_for(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
-        """Return (whether ``host`` may start a handshake, the unfinished handshake to evict or None).
+        """Decide whether the IP address ``host`` may start a handshake.
 
-        Eviction stops attackers from filling all slots with handshakes that they never finish. Only
-        handshakes older than ``handshake_grace_s`` are evicted, starting with the IP address that has the
-        most unfinished handshakes.
+        Returns the decision and the unfinished handshake to evict, if any. Eviction stops attackers from
+        filling all slots. The victim must be older than ``handshake_grace_s``, and comes from the address
+        with the most unfinished handshakes.
         """
         half_open, limits = self._table.half_open, self._limits
         hosts = [address[0] for address in half_open.values()]

@@ -103,13 +103,14 @@ class FastRecovery(QuicPacketRecovery):
         is_model = type(control) is BandwidthModel
         size = count = 0
         acks_up_to = -1
-        sender: Any = None  # The QuicStreamSender of the current byte range; None until the first range.
+        # The QuicStreamSender whose acknowledged byte ranges we are merging; None before the first range.
+        sender: Any = None
         start = stop = 0
         is_end = False
         for number in numbers:
             packet: Any = sent[number]  # The record is either aioquic's QuicSentPacket or our SentPacket.
             if type(packet) is not SentPacket:
-                continue  # aioquic processes the packets that it sent itself.
+                continue  # This packet was not sent by our fast path, so leave it to aioquic.
             del sent[number]
             if packet.acks_up_to > acks_up_to:
                 acks_up_to = packet.acks_up_to

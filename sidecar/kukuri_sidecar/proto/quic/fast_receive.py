@@ -39,7 +39,7 @@ STREAM_WITHOUT_END, ACK = 0x08, 0x02
 IDLE_REFRESH_S = 1.0
 # Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
-# Once more than this many received packets await our ACK, the ACK delay is shortened to ``ack_delay_s``.
+# If more than this many packets await our ACK, we use the shorter ACK delay, ``ack_delay_s``.
 LONE_PACKETS = 4
 # A datagram of at least this size counts as full (QUIC's minimum MTU is 1,200 bytes). A full datagram
 # suggests that the sender has more data queued.
@@ -98,7 +98,7 @@ class FastReceive(MultipathConnection):
     _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
     _idle_at = -1e9
-    # The latest stream data event, which is extended as long as it is last in the event queue.
+    # The latest stream data event. We append new data to it while it is the last event in the queue.
     _run: StreamRun | None = None
 
     def _arm_receiving(self) -> Any:
@@ -114,8 +114,8 @@ class FastReceive(MultipathConnection):
     def acknowledge_late(self) -> None:
         """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
 
-        This does not stall a peer running this code, whose minimum congestion window is larger than the few
-        packets that we leave unacknowledged.
+        We delay ACKs for only a few packets. A peer that runs this program has a larger minimum congestion
+        window, so it never stalls.
         """
         super().acknowledge_late()
         self._full_bytes = inf
@@ -146,16 +146,16 @@ class FastReceive(MultipathConnection):
     def _take_slowly(self, data: bytes, addr: Any, now: float) -> None:
         newest = self._space.largest_received_packet
         super().receive_datagram(data, addr, now)
-        # The fast path accepts only packets addressed to ``host_cid``. When the peer switches to another of
-        # our connection ids, aioquic updates ``host_cid`` only on servers, so update it here for clients.
+        # The peer may have switched to another of our connection ids. aioquic updates ``host_cid`` only on
+        # servers, but the fast path needs the current id on clients too.
         if self._is_client and self._space.largest_received_packet > newest and not data[0] & 0x80:
             self.host_cid = data[1 : 1 + len(self.host_cid)]
 
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
-        """Process datagrams on the fast path from ``run[at]`` on; return the first unprocessed index.
+        """Process datagrams on the fast path, starting at ``run[at]``; return the first unprocessed index.
 
-        Stops before a packet that only aioquic can handle. Also stops after a packet with anything but
-        in-order stream data, because such a packet may have changed the connection state.
+        The loop stops before a packet that only aioquic can handle. It also stops after a packet with
+        anything but in-order stream data, because the values that it caches may then be stale.
         """
         keys, space = self._receiving
         path = self._network_paths[0]
@@ -219,8 +219,8 @@ class FastReceive(MultipathConnection):
                 end += 1
                 continue
 
-            # The rest of this packet goes to aioquic's frame handlers. They need up-to-date state, so record
-            # the preceding packets as received first.
+            # Mark the preceding packets as received before aioquic handles the rest of this packet. Its frame
+            # handlers expect that bookkeeping to be up to date.
             if end > begin:
                 self._record(begin, end, last_first, end - begin, now)
             self._follow_spin(number, first)
@@ -250,7 +250,8 @@ class FastReceive(MultipathConnection):
     def _record(self, begin: int, end: int, first: int, eliciting: int, now: float) -> None:
         """Mark packet numbers ``begin`` to ``end - 1`` as received, and schedule an ACK if needed.
 
-        ``eliciting`` is the number of ack-eliciting packets; ``first`` is the header byte with the spin bit.
+        ``eliciting`` counts the ack-eliciting packets among them. ``first`` is the first header byte, which
+        carries the spin bit.
         """
         _, space = self._receiving
         newest, expected = end - 1, space.largest_received_packet + 1

@@ -1,8 +1,8 @@
 """Fast path for sending 1-RTT packets that contain only STREAM and ACK frames.
 
-It bypasses aioquic's packet builder and computes the header protection of all packets with one AES call, but
-still obeys congestion control, pacing and flow control. aioquic sends instead until the handshake is
-confirmed, and whenever another frame type, a FIN without data or a key update is pending.
+It bypasses aioquic's packet builder and protects all headers with one AES call. It still obeys congestion
+control, pacing and flow control. We fall back to aioquic for the handshake, key updates, a FIN without data
+and all other frame types.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _varint(value: int) -> bytes:
 
 
 class FastConnection(FastReceive):
-    """Connection that builds common 1-RTT packets itself, in addition to the fast path for receiving."""
+    """Connection that adds a fast path for sending 1-RTT packets to the fast path for receiving."""
 
     # Caches (keys, packet number space, CRYPTO stream sender) for 1-RTT once the handshake is confirmed.
     _sending: Any = None
@@ -65,7 +65,7 @@ class FastConnection(FastReceive):
             send_probe=self._send_probe,
         )
         self._pacer = Pacer(self._loss._cc, max_datagram_size=self._max_datagram_size)
-        # Typed Any because our replacement has the interface of aioquic's class but is no subclass.
+        # The cast is needed because our Pacer replaces aioquic's pacer without subclassing it.
         self._loss._pacer = cast("Any", self._pacer)
         self._mtu = PathMtu(self._max_datagram_size, self._limits.probed_datagram_bytes)
 
@@ -78,7 +78,7 @@ class FastConnection(FastReceive):
     def _streams_to_serve(self) -> deque[Any] | None:
         """Return the streams that have data to send, in sending order.
 
-        Returns None if a frame may be pending that only aioquic can send.
+        Returns None if the caller must fall back to aioquic, which can send all frame types.
         """
         path = self._network_paths[0]
         if (
@@ -95,8 +95,8 @@ class FastConnection(FastReceive):
         ):
             return None
         for limit in (self._local_max_streams_uni, self._local_max_streams_bidi):
-            # This mirrors aioquic's condition for sending MAX_STREAMS: the increase of the limit must exceed
-            # the number of streams that the peer can still open.
+            # Check whether aioquic would send MAX_STREAMS now. It does so once the unannounced credit exceeds
+            # the peer's remaining credit.
             if limit.sent != limit.value and limit.value - limit.sent > limit.sent - limit.used:
                 return None
         if self._has_new_cids:
@@ -226,7 +226,7 @@ class FastConnection(FastReceive):
         capacity = self._max_datagram_size - overhead
         window = control.congestion_window - control.bytes_in_flight
         packets = pacer.packets_now(now)
-        # One entry per packet: encoded frames, stream ranges carried, largest packet number acknowledged.
+        # The packets to send, each as (encoded frames, stream byte ranges, largest packet number in its ACK).
         plan: list[tuple[bytes, list[Piece], int]] = []
         served: dict[Any, None] = {}
         is_end_left = False
@@ -303,7 +303,7 @@ class FastConnection(FastReceive):
     def _seal(
         self, plan: list[tuple[bytes, list[Piece], int]], prefix: bytes, keys: Any, space: Any, now: float
     ) -> list[tuple[bytes, Any]]:
-        """Encrypt each entry of ``plan`` as one packet, record it as sent, and return the datagrams."""
+        """Encrypt the packets in ``plan``, record them as sent, and return their datagrams."""
         control = self._loss._cc
         is_model = type(control) is BandwidthModel
         encrypt, iv = keys.aead._aead.encrypt, keys.aead._iv

@@ -34,10 +34,11 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
-    # Our override appends the multipath parameters. The original must send our stream limits and reset token.
+    # Our override appends the multipath parameters. We rely on aioquic to send our stream limits and
+    # stateless reset token.
     "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",
-    # Our override also writes iroh's REACH_OUT frames. The original must not raise MAX_DATA if its window is
-    # 0.
+    # Our override also writes iroh's REACH_OUT frames. We rely on aioquic never raising MAX_DATA while
+    # ``_local_max_data_window`` is 0.
     "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",
     # Our override grants stream credit only for data that the application has consumed.
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
@@ -49,7 +50,7 @@ _OVERRIDDEN: dict[str, str] = {
 
 # Source hashes of the aioquic methods that we do not override but whose behaviour we rely on.
 _RELIED_ON: dict[str, str] = {
-    # We replace ``_loss`` after construction, so the constructor must keep no other reference to that object.
+    # We replace the loss recovery object (``_loss``), so this constructor must not store it anywhere else.
     "QuicConnection.__init__": "b54aada3bcf531ff",
     "QuicConnection.close": "ca0f2991aa0c08af",  # We rely on ``close`` setting ``_close_event`` immediately.
     # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
@@ -76,12 +77,11 @@ _RELIED_ON: dict[str, str] = {
     "QuicStreamSender.reset_at": "82c73590b293294a",
     # We compute a stream's unacknowledged bytes from the buffer offsets that this method maintains.
     "QuicStreamSender.write": "47dd1468b27c0bb9",
-    # This method must call only ``public_key()`` on the peer's certificate, for which we pass a RawPublicKey.
+    # We pass a RawPublicKey as the peer's certificate, so this method may call only ``public_key()`` on it.
     "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",
     # We rely on this method to send our raw public key as the client certificate, with a CertificateVerify.
     "Context._client_handle_finished": "4b7a3ac83d777857",
-    # After the handshake, this method must use only the attributes that our ``end_handshake`` does not
-    # delete.
+    # We delete most TLS attributes after the handshake, so this method must not read them afterwards.
     "Context.handle_message": "fb4709c0de95411a",
 }
 
@@ -169,8 +169,8 @@ def changed_sources() -> list[str]:
 
 
 def silence_library_log() -> None:
-    """Disable aioquic's logger: it writes several lines per packet, some with text that a peer chose.
+    """Disable aioquic's logger, which writes several lines per packet and may log peer-controlled text.
 
-    Nothing is lost, as the endpoint reports what happens by its events.
+    The endpoint's events already report what happens to each connection.
     """
     logging.getLogger("quic").disabled = True

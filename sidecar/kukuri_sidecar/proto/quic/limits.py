@@ -18,7 +18,8 @@ class QuicLimits:
     max_connections_per_ip: int = 8
     # Limit on inbound connections via relays, which leaves room for direct connections.
     max_relayed: int = 25
-    max_dials: int = 16  # Limit on concurrent dials; twice the 8 that the dial scheduler runs.
+    # Limit on concurrent dials. It leaves headroom, because the node schedules only 8 dials at a time.
+    max_dials: int = 16
     # Limit on the addresses that one dial tries, enough for 8 from each of four discovery sources.
     max_candidates: int = 32
 
@@ -29,7 +30,7 @@ class QuicLimits:
     # Rate limit on inbound handshakes from one IPv4 /24 or IPv6 /48. Loopback is exempt.
     handshakes_per_prefix_per_s: float = 4.0
     handshake_prefix_burst: int = 8
-    # From this many half-open connections on, an Initial is answered with a stateless Retry.
+    # Once this many handshakes are unfinished, we answer new Initial packets with a stateless Retry.
     retry_at_half_open: int = 8
     retry_at_initials_per_s: float = 20.0
     # An inbound handshake is aborted this long after it began, even if packets keep arriving.
@@ -66,7 +67,7 @@ class QuicLimits:
 
     # Datagram size before path MTU discovery; every QUIC path must support it (RFC 9000 section 14.1).
     max_datagram_bytes: int = 1_200
-    probed_datagram_bytes: int = 1_452  # Largest datagram size that path MTU discovery tries, as in iroh.
+    probed_datagram_bytes: int = 1_452  # Path MTU discovery probes up to this datagram size, as in iroh.
     # "bwmodel" selects our controller in congestion.py; "reno" and "cubic" select aioquic's controllers.
     congestion_control: str = "bwmodel"
     # If False, aioquic processes every packet, and fast_receive.py and fast_send.py are not used.

@@ -27,10 +27,10 @@ from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)
 LISTEN_S = PROBES_AT_S[-1] + 1.0  # Responses are accepted until one second after the last probe.
 MAX_PROBED = 16  # Limit on addresses probed at once: 8 from discovery plus 8 that the server announces.
-# During a migration we keep answering this many of the server's latest PATH_CHALLENGEs. Answering only the
-# last would fail if a delayed NAT probe arrived after the challenge that validates the path.
+# During a migration we answer this many of the server's most recent PATH_CHALLENGEs. One is not enough: the
+# last challenge may be a delayed NAT probe instead of the path validation.
 MAX_RESPONSES = 4
-# Retransmission interval during a migration. These packets bypass congestion control, but amount to 6 KB/s.
+# Retransmission interval during a migration. The packets bypass congestion control but use only 6 KB/s.
 REPEAT_S = 0.2
 # A migration times out after MOVE_S plus MOVE_RTTS round trips. That leaves iroh the 1 s that it needs to
 # retransmit a lost PATH_CHALLENGE.
@@ -44,7 +44,7 @@ PING, PATH_CHALLENGE, PATH_RESPONSE = b"\x01", b"\x1a", b"\x1b"
 class _Move:
     """A path migration that the server has not acknowledged yet."""
 
-    # The address to return to on failure; None if this migration is itself such a return.
+    # The address to fall back to if the migration fails; None if we are already falling back.
     back: Address | None
     first_packet: int
     send_at: float
@@ -62,10 +62,11 @@ class Migration:
         self._paths = paths
         self._address = address
         self._key = key
-        # Maps each address to the times at which its unsent probes are due.
+        # Key: an address to probe. Value: the send times of its remaining probes.
         self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
-        self._is_invited = False  # True while we have asked the server to probe our addresses.
+        # True from our request that the server probe our addresses until probing stops.
+        self._is_invited = False
         self._move: _Move | None = None
         self._avoided: tuple[Address | None, float] = None, -inf
 
@@ -112,8 +113,8 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # Send one probe per challenge received, so that a forged source address gains no amplification.
-            # Send no PATH_RESPONSE yet, because the server would then stop probing.
+            # Reply with exactly one PATH_CHALLENGE of our own, so that spoofed packets are not amplified. We
+            # withhold the PATH_RESPONSE because it would end the server's probing.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 

@@ -1,8 +1,8 @@
 """Minimal client support for multipath QUIC and iroh's NAT traversal extension, using only path 0.
 
-An iroh node announces its addresses and punches holes only if its peer offers both extensions, so we offer
-them as a client. As a server we do not, because an iroh client would then request a second path, which we do
-not support, three times a second.
+As a client we offer both extensions, because iroh needs them to announce its addresses and punch holes. As a
+server we offer neither. An iroh client would otherwise request a second path three times a second, and we
+support only one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ OFFER = bytes.fromhex("3e0100 c0003d7f9112040101") + bytes([MAX_ANNOUNCED])
 PATH_ACK, PATH_ACK_ECN = 0x3E, 0x3F
 PATH_NEW_CONNECTION_ID, PATH_RETIRE_CONNECTION_ID = 0x3E78, 0x3E79
 ADD_ADDRESS_V4, ADD_ADDRESS_V6, REACH_OUT_V4, REACH_OUT_V6, REMOVE_ADDRESS = range(0x3D7F90, 0x3D7F95)
-# Multipath frames that we skip because we use only one path, as frame type -> number of varint fields.
+# We skip these multipath frames because we use only one path. Key: frame type. Value: its number of varints.
 IGNORED = {
     0x3E75: 2,  # PATH_ABANDON
     0x3E76: 2,  # PATH_STATUS_BACKUP
@@ -54,7 +54,7 @@ class AddressAdded(QuicEvent):
 class MultipathConnection(BoundedConnection):
     """BoundedConnection that offers the multipath and NAT traversal extensions when it dials."""
 
-    # True if the peer offers NAT traversal and more than one path. iroh does so, and this program does not.
+    # True if the peer runs iroh. We recognise iroh by its offer of NAT traversal and more than one path.
     is_iroh = False
     # The latest PATH_RESPONSE from an iroh server; ``Migration`` clears it after reading.
     path_response: bytes | None = None

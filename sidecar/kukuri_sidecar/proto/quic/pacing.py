@@ -23,7 +23,10 @@ MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets
 
 
 class Pacer:
-    """Token bucket that replaces aioquic's pacer and can grant many packets at once. Tokens are seconds."""
+    """Token bucket that replaces aioquic's pacer and can grant many packets at once.
+
+    The bucket holds sending time, and each packet costs ``packet_time`` seconds.
+    """
 
     def __init__(self, control: QuicCongestionControl, *, max_datagram_size: int) -> None:
         self.max_datagram_size = max_datagram_size
@@ -33,7 +36,7 @@ class Pacer:
         self._model = control if isinstance(control, BandwidthModel) else None
 
     def update_rate(self, congestion_window: int, smoothed_rtt: float) -> None:
-        """Adapt the rate to the window; called for every acknowledgement and loss."""
+        """Recompute the pacing rate from the congestion window; called after every ACK and loss."""
         if self._model is not None:
             smoothed_rtt = min(smoothed_rtt, self._model.rtt_s)
         rate = RATE_GAIN * congestion_window / max(smoothed_rtt, MIN_PACKET_S)

@@ -25,14 +25,14 @@ class PathMtu:
         self._is_waiting = False
 
     def next_probe(self) -> int | None:
-        """Return the next size to probe, if any. Report its result by ``probed``."""
+        """Return the next datagram size to probe, if any. Call ``probed`` with the result."""
         if self._is_waiting or not self._sizes:
             return None
         self._is_waiting = True
         return self._sizes.pop(0)
 
     def probed(self, size: int, *, arrived: bool) -> None:
-        """Adopt ``size`` if its probe arrived, unless ``doubt`` has cancelled MTU discovery meanwhile."""
+        """Record a probe's result: if it arrived, ``size`` becomes the MTU. Cancelled probes are ignored."""
         if not self._is_waiting:
             return
         self._is_waiting = False

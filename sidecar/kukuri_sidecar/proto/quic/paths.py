@@ -24,7 +24,8 @@ class DialPaths:
     def __init__(self, candidates: Iterable[Address], bound: int) -> None:
         self._bound = bound
         self._last_flight: Sequence[bytes] = ()
-        self._trials: dict[Address, bool] = {}  # alternative address -> whether it was pinged
+        # Key: an alternative address of the peer. Value: True once we have pinged it.
+        self._trials: dict[Address, bool] = {}
         self.candidates: list[Address] = []
         self.tried: list[Address] = []
         self.selected: Address | None = None
@@ -73,9 +74,9 @@ class DialPaths:
         return fresh
 
     def move(self, address: Address) -> bool:
-        """Switch to ``address``, from which the peer has just sent a packet; return whether we switched.
+        """Migrate to ``address``, the source of the peer's latest packet; return False if not allowed.
 
-        We switch only to an address that is being probed or, during hole punching, to an unknown address.
+        The address must be one that we are probing. During hole punching, any new address qualifies too.
         """
         is_new = self.is_open and address != self.selected and address not in self.candidates
         if not is_new and address not in self._trials:

@@ -23,7 +23,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 # Send times of the pings. There are several because a ping may be lost or reach the peer's NAT too early.
 PINGS_AT_S = (0.0, 0.1, 0.3)
-ASK_AGAIN_S = 0.5  # An address request is repeated if it is not answered within this time.
+ASK_AGAIN_S = 0.5  # We repeat our request for the peer's addresses if no answer arrives within this time.
 MAX_ASKS = 3
 # After this many unanswered attempts we assume that the peer does not support our hole punching protocol.
 MAX_UNANSWERED = 3
@@ -78,7 +78,10 @@ class Punching:
         self._addresses: tuple[SocketAddr, ...] = ()
 
     def begin(self, now: float) -> list[Step]:
-        """Start hole punching by requesting the peer's addresses, unless too many attempts got no reply."""
+        """Start hole punching by requesting the peer's addresses.
+
+        Does nothing if the peer has ignored too many earlier attempts.
+        """
         if self._unanswered >= MAX_UNANSWERED:
             return []
         self._unanswered += 1

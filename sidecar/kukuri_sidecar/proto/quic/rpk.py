@@ -84,9 +84,9 @@ class RawKeyContext(tls.Context):
     def __init__(
         self, settings: QuicConfiguration, replaced: tls.Context, expected_peer: EndpointId | None
     ) -> None:
-        """Create a context with the callbacks and extensions of ``replaced``, aioquic's default context.
+        """Create a TLS context with the callbacks and extensions of aioquic's own context, ``replaced``.
 
-        ``expected_peer`` is the id that the peer must prove; None accepts any id.
+        The peer must authenticate as ``expected_peer``. If that is None, any peer is accepted.
         """
         super().__init__(
             is_client=settings.is_client,

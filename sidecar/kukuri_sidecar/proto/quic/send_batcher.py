@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from math import inf
 
-# Time between batches, which timers round up to 5 ms. At 4 ms, a busy node used a sixth more CPU time.
+# Time between batches; the timers round it up to 5 ms. A 4 ms interval cost a busy node a sixth more CPU.
 BATCH_INTERVAL_S = 0.0045
-# Batching is worth its delay only if a transmit serves at least this many connections.
+# Batching is worth its delay only if we send on at least this many connections at once.
 MIN_BATCHED_CONNECTIONS = 3
 
 
@@ -25,7 +25,7 @@ class SendBatcher:
         self.at = self._crowded_at = -inf
 
     def sent(self, flights: int, now: float) -> bool:
-        """Record a transmit that served ``flights`` connections; return whether batching starts now."""
+        """Record that we just sent on ``flights`` connections; return whether batching starts now."""
         if flights < MIN_BATCHED_CONNECTIONS:
             return False
         begins = not self.is_on and now < self._crowded_at + BATCH_INTERVAL_S
@@ -37,7 +37,7 @@ class SendBatcher:
     def go_on(self, now: float) -> bool:
         """Schedule the next batch, and return whether batching continues.
 
-        Batching continues only if the transmit at ``now`` served at least ``MIN_BATCHED_CONNECTIONS``.
+        Batching stops if the batch sent at ``now`` had fewer than ``MIN_BATCHED_CONNECTIONS`` connections.
         """
         self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
         return self.is_on
