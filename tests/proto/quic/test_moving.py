@@ -140,5 +140,5 @@ def test_trials_are_bounded(count: int) -> None:
     paths = DialPaths([RELAY], 1)
     paths.selected = RELAY
     paths.try_out([RELAY, *(SocketAddr("192.0.2.1", port) for port in range(1, count + 1))])
-    assert len(paths.untold()) == min(count, MAX_TRIALS)
-    assert paths.untold() == []
+    assert len(paths.take_pings()) == min(count, MAX_TRIALS)
+    assert paths.take_pings() == []

@@ -10,10 +10,8 @@ HANDSHAKE_DONE arrives, because a TLS 1.3 client finishes before the server has 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
-from typing import cast
 
 from aioquic.quic import events as library
 from aioquic.quic.packet import QuicErrorCode
@@ -22,13 +20,10 @@ from kukuri_sidecar.errors import (
     DialTimeout,
     HandshakeFailed,
     IdentityMismatch,
-    LimitReached,
     Offline,
     Refused,
     SidecarError,
 )
-from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import (
     AddressesAnnounced,
     ConnectionLost,
@@ -43,10 +38,10 @@ from kukuri_sidecar.proto.quic.events import (
     StreamStopped,
 )
 from kukuri_sidecar.proto.quic.fast_receive import StreamRun
-from kukuri_sidecar.proto.quic.limits import QuicLimits
-from kukuri_sidecar.proto.quic.migration import Migration
 from kukuri_sidecar.proto.quic.multipath import AddressAdded, MultipathConnection
-from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, VIRTUAL, Address, Datagram, DialPaths
+from kukuri_sidecar.proto.quic.path_manager import PathManager
+from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
+from kukuri_sidecar.proto.quic.table import Table, too_many_connections
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -65,18 +60,9 @@ MAX_PURE_ACKS = 2_048
 # that we can reconnect within 3 s of a network change.
 PROOF_S = 1.5
 PROOF_RTTS = 5.0  # On a slow path ``ping`` waits this many round trips, which allows for a retransmission.
-# Dials in progress may reserve up to ``max_connections // PLACES_PER_DIAL`` connection slots.
-PLACES_PER_DIAL = 5
 # Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
 MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
-
-
-def too_many_connections(limits: QuicLimits) -> LimitReached:
-    """Return the error for a dial that would exceed the connection limit."""
-    return LimitReached(
-        "too many connections", limit="quic.connections", max=limits.max_connections, retry_at_ms=None
-    )
 
 
 class Phase(Enum):
@@ -87,49 +73,10 @@ class Phase(Enum):
     CLOSED = auto()
 
 
-@dataclass(slots=True)
-class Table:
-    """The limits, counters, event queue and lookup tables that all connections of an endpoint share."""
-
-    limits: QuicLimits
-    rng: Rng
-    counters: QuicCounters
-    events: list[QuicEvent]
-    by_cid: dict[bytes, ConnectionCore | ClosedConnection]
-    # Ordered set of the connections that may have data to send or a changed deadline.
-    dirty: dict[ConnectionCore, None]
-    # Inbound handshakes in progress. Key: the connection. Value: the client's address.
-    half_open: dict[ConnectionCore, Address] = field(default_factory=dict)
-    dials: dict[ConnectionCore, None] = field(default_factory=dict)
-    live: int = 0
-
-    def has_room(self, *, inbound: bool) -> bool:
-        """Return whether one more connection is allowed.
-
-        Inbound connections cannot use the slots reserved for dials in progress (up to a fifth of all slots).
-        Otherwise an inbound connection could take the last slot while our dial is still handshaking.
-        """
-        most = self.limits.max_connections
-        kept = min(len(self.dials), most // PLACES_PER_DIAL) if inbound else 0
-        return self.live + kept < most
-
-
-@dataclass(slots=True)
-class ClosedConnection:
-    """A recently closed connection, kept to answer the peer's late packets with our CONNECTION_CLOSE."""
-
-    cids: list[bytes]
-    datagrams: list[Datagram]
-    until: float
-    seen: int = 0
-
-
 class ConnectionCore:
     """One QUIC connection without I/O: wraps aioquic and adds dialling, keep-alives and timeouts."""
 
     __slots__ = (
-        "_answered_at",
-        "_calls",
         "_deadline",
         "_doubted_at",
         "_failure",
@@ -140,12 +87,10 @@ class ConnectionCore:
         "_is_reset",
         "_keep_alive_s",
         "_local_close",
-        "_migration",
         "_paths",
         "_pinged_at",
         "_quic",
         "_rekey_at",
-        "_responder",
         "_rests_until",
         "_shown_address",
         "_table",
@@ -180,14 +125,8 @@ class ConnectionCore:
         self._table = table
         self._quic = quic
         self._deadline = deadline
-        self._paths = paths
-        # Created by the first ``probe``, and only on a connection that we dialled to an iroh node.
-        self._migration: Migration | None = None
-        self._responder: Address | None = None
+        self._paths = PathManager(quic, paths)
         self._shown_address: Address | None = None
-        self._answered_at = inf
-        # Addresses to ping in the next ``transmit``, to open our NAT. Only inbound connections use this.
-        self._calls: list[Address] = []
         self._failure: SidecarError | None = None
         # Events held back until the handshake is confirmed. Flow control limits their total size.
         self._held: list[QuicEvent] = []
@@ -205,34 +144,25 @@ class ConnectionCore:
 
     def receive(self, run: Sequence[bytes], address: Address, now: float) -> None:
         """Handle successive datagrams from one address; never raises."""
-        paths, migration = self._paths, self._migration
-        sender = address
-        if paths is not None:
-            if not paths.accepts(address) and not (migration and migration.is_listening(now)):
-                self._table.counters.foreign_address += len(run)
-                return
-            sender = VIRTUAL
-        quic = self._quic
-        may_move = self.phase is Phase.LIVE and paths is not None
+        quic, paths = self._quic, self._paths
+        is_other_path = paths.dial is not None and address != paths.dial.selected
+        if is_other_path and not paths.accepts(address, now):
+            self._table.counters.foreign_address += len(run)
+            return
+        may_move = is_other_path and self.phase is Phase.LIVE
         newest = quic.newest_packet if may_move else -1
         try:
-            quic.receive_run(run, sender, now)
+            quic.receive_run(run, address if self.inbound else VIRTUAL, now)
         except Exception:  # An exception in aioquic must end only this connection, not the node.
-            self._responder = self._responder or address
+            paths.responder = paths.responder or address
             self._break()
             return
-        if migration is not None:
-            migration.received(address, now)
-        elif may_move and paths is not None and quic.newest_packet > newest and paths.move(address):
-            # We switched paths because an authenticated packet came from the new address.
-            quic.path_changed()
-        if self.phase is Phase.HANDSHAKING and paths is not None:
-            if self._responder is None and quic.is_answered:
-                self._responder, self._answered_at = address, now
-            if paths.selected is None and quic.is_handshake_complete:
-                paths.selected = address  # Keep the address whose datagram completed the handshake.
-            if self._responder is None and quic.close_event is not None:
-                self._responder = address
+        if self.phase is Phase.HANDSHAKING:
+            paths.handshake_received(address, now)
+        elif paths.migration is not None:
+            paths.migration.received(address, now)
+        elif may_move and quic.newest_packet > newest:  # Only an authenticated packet raises this number.
+            paths.follow(address)
 
     def collect(self, now: float) -> None:
         """Convert aioquic's events into events of the endpoint."""
@@ -266,7 +196,7 @@ class ConnectionCore:
                 out.append(AddressesAnnounced(self))
         if self.phase is Phase.HANDSHAKING and quic.is_confirmed and quic.close_event is None:
             self._establish(now)
-        if self.phase is Phase.LIVE and self.address != self._shown_address:
+        if self.phase is Phase.LIVE and self._paths.address != self._shown_address:
             self._shown_address = self.address
             self._table.events.append(Moved(self))
         if quic.acks_arrived:
@@ -281,7 +211,7 @@ class ConnectionCore:
             if now >= self._deadline:
                 self._is_late = True
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "handshake timed out")
-            elif now >= self._stalls_at:
+            elif now >= self._paths.stalls_at(self._table.limits.dial_stall_s):
                 self._close_transport(QuicErrorCode.INTERNAL_ERROR, "no progress")
         elif now >= self._dead_at:
             # The peer has not answered our pings, so close without waiting for QUIC's longer idle timeout.
@@ -314,12 +244,12 @@ class ConnectionCore:
             self._rekey_at += self._table.limits.key_update_packets
         trials: list[Datagram] = []
         probes: Sequence[Datagram] = ()
-        migration = self._migration
+        dial, migration = self._paths.dial, self._paths.migration
         try:
             if migration is not None and now >= migration.due and quic.close_event is None:
                 probes = migration.transmit(now)
             flight = quic.datagrams_to_send(now)
-            for address in self._untold() if quic.close_event is None else ():
+            for address in self._paths.take_pings() if quic.close_event is None else ():
                 quic.send_ping(0)
                 trials += [(data, address) for data, _ in quic.datagrams_to_send(now)]
             timer = quic.get_timer()
@@ -339,7 +269,7 @@ class ConnectionCore:
             self._table.counters.timer_spins += timer <= now
             timer = now + MIN_TIMER_S
         if self.phase is Phase.HANDSHAKING:
-            self.due = min(timer, self._deadline, self._stalls_at)
+            self.due = min(timer, self._deadline, self._paths.stalls_at(self._table.limits.dial_stall_s))
         else:
             # Recompute the cached keep-alive and dead-peer deadlines only if they may precede aioquic's
             # timer. A stale value is safe, because traffic only postpones these deadlines.
@@ -351,7 +281,7 @@ class ConnectionCore:
         # Sending may have issued connection ids or rolled back a failed migration, so collect those events.
         if quic.has_events or probes:
             self.collect(now)
-        return flight + trials if self._paths is None else [*probes, *self._paths.route(flight), *trials]
+        return flight + trials if dial is None else [*probes, *dial.route(flight), *trials]
 
     @property
     def handshake_ends_at(self) -> float:
@@ -367,7 +297,7 @@ class ConnectionCore:
         """Restart a failed handshake with the fresh connection ``quic``, to try the remaining addresses."""
         self._quic.release()
         self._quic = quic
-        self._responder, self._answered_at = None, inf
+        self._paths = PathManager(quic, self._paths.dial)
         self._held.clear()
         self._is_broken = False
 
@@ -379,10 +309,9 @@ class ConnectionCore:
         error = self._attempt_error()
         if self._failure is None or isinstance(error, IdentityMismatch):
             self._failure = error
-        if self._paths is None or self._is_given_up or self._is_late or self._local_close is not None:
+        if self._is_given_up or self._is_late or self._local_close is not None:
             return False
-        self._paths.selected = None
-        return self._responder is not None and self._paths.drop(self._responder)
+        return self._paths.drop_responder()
 
     def dial_error(self) -> SidecarError:
         """Return the error that explains why the dial failed."""
@@ -390,7 +319,8 @@ class ConnectionCore:
 
     def unreachable(self, address: Address) -> None:
         """Stop using ``address``, which has no route; the dial ends when no candidate is left."""
-        if self.phase is Phase.HANDSHAKING and self._paths is not None and not self._paths.drop(address):
+        dial = self._paths.dial
+        if self.phase is Phase.HANDSHAKING and dial is not None and not dial.drop(address):
             self._is_given_up = True
             self._failure = self._failure or Offline("no route to any address of the peer")
             self._close_transport(QuicErrorCode.NO_ERROR, "")
@@ -404,9 +334,9 @@ class ConnectionCore:
 
     def add_candidates(self, candidates: Iterable[Address]) -> list[Datagram]:
         """Add addresses to a dial in progress; return the datagrams to send to them at once."""
-        if self.phase is not Phase.HANDSHAKING or self._paths is None:
+        if self.phase is not Phase.HANDSHAKING or self._paths.dial is None:
             return []
-        return self._paths.add(candidates)
+        return self._paths.dial.add(candidates)
 
     def give_way(self) -> None:
         """Abort this handshake without notifying the peer, to make room for a new handshake."""
@@ -460,14 +390,12 @@ class ConnectionCore:
     @property
     def address(self) -> Address:
         """The peer's current address. Until a dial has chosen one, this is its first candidate address."""
-        if self._paths is None:
-            return cast("Address", self._quic.get_peer_address())
-        return self._paths.selected or (self._paths.candidates or self._paths.tried)[0]
+        return self._paths.address
 
     @property
     def is_answered(self) -> bool:
         """Return whether any of the dialled addresses has answered the current handshake attempt."""
-        return self._responder is not None
+        return self._paths.responder is not None
 
     @property
     def heard_at(self) -> float:
@@ -564,13 +492,9 @@ class ConnectionCore:
         ``is_mutual`` means that the peer pings us at the same time (hole punching). Only a client can migrate
         (RFC 9000 section 9), so a server pings only if ``is_mutual`` is set, just to open its own NAT.
         """
-        if self.phase is not Phase.LIVE or self.is_closed:
-            return
-        if self._paths is not None:
-            self._paths.try_out(addresses, is_open=is_mutual)
-        elif is_mutual:
-            self._calls = [one for one in dict.fromkeys(addresses) if one != self.address][:MAX_TRIALS]
-        self._touch()
+        if self.phase is Phase.LIVE and not self.is_closed:
+            self._paths.try_out(addresses, is_mutual=is_mutual)
+            self._touch()
 
     @property
     def is_iroh(self) -> bool:
@@ -587,20 +511,14 @@ class ConnectionCore:
 
         For hole punching, pass our addresses as ``own``. We then ask the server to probe them.
         """
-        if self.phase is not Phase.LIVE or self.is_closed or self._paths is None or not self.is_iroh:
-            return
-        if self._migration is None:
-            key = self._table.rng.getrandbits(128).to_bytes(16, "big")
-            self._migration = Migration(self._quic, self._paths, self.address, key)
-        self._migration.probe(addresses, now)
-        if own:
-            self._migration.invite(own, now)
-        self._touch()
+        is_open = self.phase is Phase.LIVE and not self.is_closed
+        if is_open and self._paths.probe(addresses, own, self._table.rng, now):
+            self._touch()
 
     def stop_probing(self) -> None:
         """Stop the path probing that ``probe`` started."""
-        if self._migration is not None:
-            self._migration.stop_probing()
+        if self._paths.migration is not None:
+            self._paths.migration.stop_probing()
 
     def send_note(self, data: bytes) -> None:
         """Send up to ``MAX_NOTE_BYTES`` in an unreliable DATAGRAM frame (RFC 9221)."""
@@ -618,12 +536,6 @@ class ConnectionCore:
         self._close(ConnectionLost(code, reason, by_peer=False, kind=LossKind.LOCAL, is_transport=True))
 
     # --- internals -----------------------------------------------------------------------------------------
-
-    def _untold(self) -> list[Address]:
-        if self._paths is not None:
-            return self._paths.untold()
-        calls, self._calls = self._calls, []
-        return calls
 
     def _close(self, lost: ConnectionLost) -> None:
         if self.is_closed:
@@ -674,7 +586,7 @@ class ConnectionCore:
 
     def _attempt_error(self) -> SidecarError:
         if self._is_late:
-            tried = [SocketAddr(*address) for address in self._paths.tried] if self._paths else []
+            tried = [SocketAddr(*address) for address in self._paths.dial.tried] if self._paths.dial else []
             return DialTimeout("no address of the peer answered in time", tried=tried)
         found = self._quic.found_peer
         if found is not None and self.peer is not None and found != self.peer:
@@ -693,17 +605,7 @@ class ConnectionCore:
     @property
     def _is_unheard(self) -> bool:
         """Return whether the dial timed out without an answer from any address."""
-        return self._is_late and self._paths is not None and self._responder is None
-
-    @property
-    def _stalls_at(self) -> float:
-        """The time at which a dial gives up on an address that answered but did not finish the handshake.
-
-        It is infinite if there is no other address to try.
-        """
-        if self._paths is None or len(self._paths.candidates) < 2:
-            return inf
-        return self._answered_at + self._table.limits.dial_stall_s
+        return self._is_late and not self.inbound and self._paths.responder is None
 
     @property
     def ping_at(self) -> float:

@@ -1,4 +1,4 @@
-"""Connection table of one endpoint: assigns datagrams to connections, accepts and dials connections.
+"""A QUIC endpoint: assigns datagrams to connections, accepts and dials connections.
 
 This module does no I/O. The caller feeds in datagrams with ``receive`` and timer expiries with
 ``on_deadline``. It then collects events with ``take_events`` and outgoing datagrams with ``transmit``.
@@ -19,14 +19,7 @@ from kukuri_sidecar.proto.demux import CID_BYTES
 from kukuri_sidecar.proto.quic import congestion, rpk
 from kukuri_sidecar.proto.quic.admission import MIN_RESET_BYTES, HandshakeAdmission, is_loopback, prefix_of
 from kukuri_sidecar.proto.quic.bounded import TOKEN_BYTES
-from kukuri_sidecar.proto.quic.connection import (
-    KEEP_ALIVE_JITTER,
-    ClosedConnection,
-    ConnectionCore,
-    Phase,
-    Table,
-    too_many_connections,
-)
+from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER, ConnectionCore, Phase
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import Closed, DialFailed, LossKind, QuicEvent
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
@@ -34,6 +27,7 @@ from kukuri_sidecar.proto.quic.library import silence_library_log
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
+from kukuri_sidecar.proto.quic.table import ClosedConnection, Table, too_many_connections
 from kukuri_sidecar.wire.addr import is_mapped
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey

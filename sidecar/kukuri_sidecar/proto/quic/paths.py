@@ -65,11 +65,11 @@ class DialPaths:
         self._trials = dict.fromkeys(others[:MAX_TRIALS], False)
         self.is_open = is_open
 
-    def untold(self) -> list[Address]:
+    def take_pings(self) -> list[Address]:
         """Return the addresses that have not been pinged yet, and mark them as pinged."""
         if not self._trials:
             return []
-        fresh = [address for address, is_told in self._trials.items() if not is_told]
+        fresh = [address for address, is_pinged in self._trials.items() if not is_pinged]
         self._trials |= dict.fromkeys(fresh, True)
         return fresh
 

@@ -1,0 +1,105 @@
+"""Decides which of the peer's addresses one connection uses, from the handshake through later migrations.
+
+Only a client chooses its path (RFC 9000 section 9). A server follows the client, which aioquic handles.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from math import inf
+from typing import cast
+
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.quic.migration import Migration
+from kukuri_sidecar.proto.quic.multipath import MultipathConnection
+from kukuri_sidecar.proto.quic.paths import MAX_TRIALS, Address, DialPaths
+from kukuri_sidecar.wire.addr import SocketAddr
+
+
+class PathManager:
+    """Path selection and migration for one connection. ``dial`` is None if we are the server."""
+
+    __slots__ = ("_answered_at", "_nat_pings", "_quic", "dial", "migration", "responder")
+
+    def __init__(self, quic: MultipathConnection, dial: DialPaths | None) -> None:
+        self._quic = quic
+        self.dial = dial
+        self.migration: Migration | None = None  # None until we probe another address of an iroh server.
+        self.responder: Address | None = None  # The first address that answered the current handshake.
+        self._answered_at = inf
+        self._nat_pings: list[Address] = []  # As a server, we ping these addresses next to open our NAT.
+
+    @property
+    def address(self) -> Address:
+        """The peer's current address. Until a dial has chosen one, this is its first candidate address."""
+        if self.dial is None:
+            return cast("Address", self._quic.get_peer_address())
+        return self.dial.selected or (self.dial.candidates or self.dial.tried)[0]
+
+    def accepts(self, address: Address, now: float) -> bool:
+        """Return whether a datagram from ``address`` may belong to this connection."""
+        if self.dial is None or self.dial.accepts(address):
+            return True
+        return self.migration is not None and self.migration.is_listening(now)
+
+    def handshake_received(self, address: Address, now: float) -> None:
+        """Record whether the latest datagrams from ``address`` answered or completed our handshake."""
+        quic, dial = self._quic, self.dial
+        if dial is None:
+            return
+        if self.responder is None and quic.is_answered:
+            self.responder, self._answered_at = address, now
+        if dial.selected is None and quic.is_handshake_complete:
+            dial.selected = address
+        if self.responder is None and quic.close_event is not None:
+            self.responder = address
+
+    def stalls_at(self, timeout_s: float) -> float:
+        """Return when to give up on an address that answered but has not finished the handshake.
+
+        Returns infinity if there is no other address to try.
+        """
+        if self.dial is None or len(self.dial.candidates) < 2:
+            return inf
+        return self._answered_at + timeout_s
+
+    def drop_responder(self) -> bool:
+        """Stop dialling the address whose handshake failed; return whether to retry with other addresses."""
+        if self.dial is None:
+            return False
+        self.dial.selected = None
+        return self.responder is not None and self.dial.drop(self.responder)
+
+    def follow(self, address: Address) -> None:
+        """Migrate to ``address`` if we are trying it out. The peer's newest packet must come from there."""
+        if self.dial is not None and self.dial.move(address):
+            self._quic.path_changed()
+
+    def try_out(self, addresses: Iterable[Address], *, is_mutual: bool) -> None:
+        """Schedule a ping to each of ``addresses``. A server pings only for hole punching (``is_mutual``)."""
+        if self.dial is not None:
+            self.dial.try_out(addresses, is_open=is_mutual)
+        elif is_mutual:
+            self._nat_pings = [one for one in dict.fromkeys(addresses) if one != self.address][:MAX_TRIALS]
+
+    def take_pings(self) -> list[Address]:
+        """Return the addresses that have not been pinged yet, and mark them as pinged."""
+        if self.dial is not None:
+            return self.dial.take_pings()
+        pings, self._nat_pings = self._nat_pings, []
+        return pings
+
+    def probe(self, addresses: Iterable[Address], own: Sequence[SocketAddr], rng: Rng, now: float) -> bool:
+        """Probe the server's ``addresses``, and ask it to probe our ``own`` addresses.
+
+        Returns False and does nothing unless the peer is an iroh server.
+        """
+        if self.dial is None or not self._quic.is_iroh:
+            return False
+        if self.migration is None:
+            key = rng.getrandbits(128).to_bytes(16, "big")
+            self.migration = Migration(self._quic, self.dial, self.address, key)
+        self.migration.probe(addresses, now)
+        if own:
+            self.migration.invite(own, now)
+        return True
