@@ -602,7 +602,7 @@ def test_neither_neighbors_nor_blocked_peers_seek() -> None:
 @pytest.mark.parametrize(("size", "is_named"), [(473, True), (474, False)])
 def test_a_seeker_with_fat_peer_data_is_not_named_in_small_frames(size: int, *, is_named: bool) -> None:
     script = Script(active=[1, 2, 3, 4, 5])
-    script.state._max_body = 511
+    script.state._shuffles._max_body = 511
     script.got(8, Neighbor(LOW, bytes(size)))
     effects = script.got(9, Neighbor(LOW, None))
     assert (named_first(effects, 9) == info(8, bytes(size))) is is_named

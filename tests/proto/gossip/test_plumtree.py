@@ -423,7 +423,7 @@ def test_a_payload_in_time_needs_no_graft() -> None:
     script.gossip(1, b"hi", now=0.2)
     assert script.wait(5.0) == []
     assert script.missing == script.total.used == 0
-    assert script.tree._promised == {}
+    assert script.tree._missing._promised == {}
 
 
 def test_without_an_eager_peer_nobody_is_waited_for() -> None:
@@ -450,7 +450,7 @@ def test_promises_expire_after_ten_seconds(after: float, *, is_kept: bool) -> No
     script.wait(after)
     assert (script.missing == 1) is is_kept
     assert script.total.used == script.missing
-    assert bool(script.tree._promised) is is_kept
+    assert bool(script.tree._missing._promised) is is_kept
 
 
 def test_a_lost_neighbor_promises_nothing() -> None:
@@ -809,8 +809,8 @@ def test_a_flood_of_bogus_ids_neither_grows_nor_stops_us() -> None:
     grafts = sent_to(script.wait(now + 0.31), 3)
     assert grafts == [Graft(HI, 0)]
     script.wait(now + 30.0)
-    assert script.missing == len(script.tree._timers) == script.total.used == 0
-    assert script.tree._promised == script.tree._in_flight == {}
+    assert script.missing == len(script.tree._missing._timers) == script.total.used == 0
+    assert script.tree._missing._promised == script.tree._missing._in_flight == {}
 
 
 # --- memory -------------------------------------------------------------------------------------------------

@@ -472,7 +472,7 @@ def check_topic(core: GossipCore, topic: TopicId, config: GossipCoreConfig) -> N
     tree = core._topics[topic].tree
     state = core._topics[topic].membership
     assert set(state._peer_data) <= {*view.neighbors, *view.passive, *view.pending, *state._holds}
-    assert sum(tree._in_flight.values()) == sum(m.asked is not None for m in tree._missing.values())
+    assert sum(tree._missing._in_flight.values()) == sum(m.asked is not None for m in tree._missing.values())
     assert core._missing_total.used == sum(len(t.tree._missing) for t in core._topics.values())
 
 

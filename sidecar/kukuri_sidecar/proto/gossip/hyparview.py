@@ -25,6 +25,7 @@ from kukuri_sidecar.proto.gossip.limits import Buckets, PeerPolicy, TopicCounter
 from kukuri_sidecar.proto.gossip.passive_view import PassiveView
 from kukuri_sidecar.proto.gossip.requests import Request, Requests
 from kukuri_sidecar.proto.gossip.seekers import Seekers
+from kukuri_sidecar.proto.gossip.shuffles import ShuffleBuilder
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
     ForwardJoin,
@@ -67,7 +68,6 @@ class HyParView:
         "_holds",
         "_is_member",
         "_joins",
-        "_max_body",
         "_me",
         "_peer_data",
         "_pending",
@@ -78,6 +78,7 @@ class HyParView:
         "_seekers",
         "_shuffle_at",
         "_shuffle_delay_s",
+        "_shuffles",
         "_topic_id",
         "active",
         "chosen",
@@ -105,8 +106,6 @@ class HyParView:
         self._rng = rng
         self._policy = policy
         self._counters = counters
-        # iroh-gossip refuses to send a body of exactly ``max_message_bytes``.
-        self._max_body = max_message_bytes - 1
         self.own_data = own_data
         self.active: dict[EndpointId, None] = {}
         # The neighbors that we requested on our own initiative, oldest first.
@@ -114,6 +113,7 @@ class HyParView:
         # Encoded addresses of our neighbors, our passive peers and the other peers that we are contacting.
         self._peer_data: dict[EndpointId, bytes] = {}
         self.passive = PassiveView(config, rng, self._peer_data)
+        self._shuffles = ShuffleBuilder(rng, self.active, self.passive, self._peer_data, max_message_bytes)
         self._seekers = Seekers(limit=config.max_seekers, keep_s=config.seeker_s)
         self._pending = Requests(config.request_timeout_s)
         # Key: a peer. Value: when we last accepted it as a neighbor. The oldest comes first.
@@ -382,7 +382,7 @@ class HyParView:
             self._add_passive(peer, data, sender, out)
         if message.origin not in self.active:
             self.hold(message.origin, now, out, is_choice=False)
-        self._send_shuffle_reply(message.origin, len(nodes), out)
+        out.append(Send((message.origin,), self._topic_id, self._shuffles.reply(message.origin, len(nodes))))
 
     def _on_shuffle_reply(
         self, sender: EndpointId, message: ShuffleReply, now: float, out: list[GossipEffect]
@@ -442,12 +442,7 @@ class HyParView:
         target = pick(self._rng, list(self.active))
         if target is None:
             return
-        peers = sample(self._rng, [p for p in self.active if p != target], self._config.shuffle_active)
-        peers += sample(self._rng, list(self.passive), self._config.shuffle_passive)
-        me = PeerWithData(self._me, self.own_data)
-        # The numbers are the encoded sizes of a Shuffle's type tags, origin id, peer count and TTL.
-        nodes = self._fit(peers, 2 + 32 + 1 + 1 + _size(me))
-        message = Shuffle(self._me, (*nodes, me), self._config.shuffle_walk_hops)
+        message = self._shuffles.shuffle(PeerWithData(self._me, self.own_data), target, self._config)
         out.append(Send((target,), self._topic_id, message))
 
     # --- views -------------------------------------------------------------------------------------------
@@ -620,40 +615,9 @@ class HyParView:
         # Before disconnecting, send the peer a list of other members so that it can replace us. iroh-gossip
         # does the same (hyparview.rs:363).
         count = self._config.shuffle_active + self._config.shuffle_passive
-        self._send_shuffle_reply(peer, count, out, first=first)
+        out.append(Send((peer,), self._topic_id, self._shuffles.reply(peer, count, first=first)))
         out.append(Send((peer,), self._topic_id, Disconnect(alive)))
         out.append(DropPeer(peer, self._topic_id))
-
-    def _send_shuffle_reply(
-        self, to: EndpointId, count: int, out: list[GossipEffect], *, first: PeerWithData | None = None
-    ) -> None:
-        """Send a ShuffleReply with up to ``count`` known peers.
-
-        ``first``, if given, leads the list: a receiving sidecar assumes that the first peer has a free
-        neighbor slot.
-        """
-        nodes = [] if first is None or 2 + 1 + _size(first) > self._max_body else [first]
-        named = [to, *(node.endpoint_id for node in nodes)]
-        peers = sample(self._rng, [p for p in self.passive if p not in named], count - len(nodes))
-        left = count - len(nodes) - len(peers)
-        peers += sample(self._rng, [p for p in self.active if p not in named], left)
-        # The numbers are the encoded sizes of a ShuffleReply's type tags and peer count.
-        nodes += self._fit(peers, 2 + 1 + sum(map(_size, nodes)))
-        out.append(Send((to,), self._topic_id, ShuffleReply(tuple(nodes))))
-
-    def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerWithData, ...]:
-        """Return as many of ``peers`` with their data as fit into a frame of which ``used`` bytes are taken.
-
-        iroh-gossip lacks this check, and stops sending when one of its frames is too large.
-        """
-        nodes = []
-        for peer in peers:
-            node = PeerWithData(peer, self._peer_data.get(peer))
-            used += _size(node)
-            if used > self._max_body:
-                break
-            nodes.append(node)
-        return tuple(nodes)
 
     # --- peer data ---------------------------------------------------------------------------------------
 
@@ -673,10 +637,3 @@ class HyParView:
     def _forget_data(self, peer: EndpointId) -> None:
         if peer not in self.passive and not self.needs(peer):
             self._peer_data.pop(peer, None)
-
-
-def _size(node: PeerWithData) -> int:
-    """Return the encoded size of ``node``: id, option tag, and length and bytes of its data."""
-    if node.data is None:
-        return 33
-    return 33 + (1 if len(node.data) < 1 << 7 else 2) + len(node.data)

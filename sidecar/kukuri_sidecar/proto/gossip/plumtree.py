@@ -6,7 +6,6 @@ arrive, we request it (Graft). If a neighbor sends a duplicate, we make the link
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Callable
 from math import inf
 
@@ -16,6 +15,7 @@ from kukuri_sidecar.proto.gossip.copies import Copies
 from kukuri_sidecar.proto.gossip.events import Delivered, GossipEffect, PromisesBroken, Send
 from kukuri_sidecar.proto.gossip.graft_timing import MAX_REMEMBERED_REPAIRS, GraftTiming
 from kukuri_sidecar.proto.gossip.limits import Buckets, GraftAnswers, TopicCounters, Total
+from kukuri_sidecar.proto.gossip.missing_payloads import MissingPayload, MissingPayloads
 from kukuri_sidecar.proto.gossip.offers import Offers
 from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache, TopicPayloads
 from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
@@ -49,21 +49,6 @@ _PRUNE = Prune()
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
-class _Missing:
-    """A payload that was announced and has not arrived."""
-
-    __slots__ = ("asked", "due", "heard_at", "sources")
-
-    def __init__(self, heard_at: float) -> None:
-        self.heard_at = heard_at
-        # Key: a peer that announced the payload. Value: the hop count in its IHave. The oldest comes first.
-        self.sources: dict[EndpointId, int] = {}
-        # The peer that has yet to answer our Graft for this payload, if any.
-        self.asked: EndpointId | None = None
-        # When to send the next Graft for this payload.
-        self.due = inf
-
-
 class PlumTree:
     """The broadcast tree of one topic.
 
@@ -84,23 +69,18 @@ class PlumTree:
         "_digest",
         "_ids_per_frame",
         "_ids_rate",
-        "_in_flight",
         "_late_announcements",
         "_max_body",
         "_missing",
-        "_missing_total",
         "_offers",
         "_own_tree",
         "_payloads",
-        "_promised",
         "_rests",
-        "_serial",
         "_shelf",
         "_shortcut",
         "_steering",
         "_steers_until",
         "_targets",
-        "_timers",
         "_topic_id",
         "_trees",
         "_unkept",
@@ -128,7 +108,6 @@ class PlumTree:
         self._topic_id = topic_id
         self._config = config
         self._payloads = payloads
-        self._missing_total = missing_total
         self._digest = digest
         self._accept = accept
         self._copies = copies
@@ -152,14 +131,8 @@ class PlumTree:
         self._late_announcements = Announcements(
             topic_id, wait_s=config.late_dispatch_s, ids_per_frame=self._ids_per_frame
         )
-        # Payloads that were announced to us and have not arrived, oldest first.
-        self._missing: dict[MessageId, _Missing] = {}
-        self._promised: dict[EndpointId, dict[MessageId, None]] = {}
-        self._in_flight: dict[EndpointId, int] = {}  # Number of our unanswered Grafts to each peer.
+        self._missing = MissingPayloads(config, missing_total)
         self._unkept = UndeliveredAnnouncements(config.missing_s)
-        # Heap of Graft timers. An entry is stale if its time differs from its message's ``due``.
-        self._timers: list[tuple[float, int, MessageId]] = []
-        self._serial = 0
         # The id of the one message whose duplicates currently trigger Prunes. Pruning on several messages at
         # once would split the tree.
         self._steering: bytes = b""
@@ -227,22 +200,14 @@ class PlumTree:
 
     def forget_promises(self, peer: EndpointId) -> None:
         """Stop expecting payloads from ``peer``, because it cannot be reached."""
-        self._in_flight.pop(peer, None)
-        for message_id in self._promised.pop(peer, ()):
-            missing = self._missing[message_id]
-            missing.sources.pop(peer, None)
-            if missing.asked == peer:
-                missing.asked = None
-            if not missing.sources and missing.asked is None:
-                self._drop_missing(message_id, missing)
+        self._missing.forget_peer(peer)
 
     def close(self) -> None:
         """Release this topic's share of the caches and quotas that span all topics."""
         for peer in (*self.eager, *self.lazy):
             self._trees.forget(peer)
         self._payloads.empty(self._shelf)
-        self._missing_total.used -= len(self._missing)
-        self._missing.clear()
+        self._missing.close()
 
     # --- messages ----------------------------------------------------------------------------------------
 
@@ -269,7 +234,7 @@ class PlumTree:
         self._spread(message, *self._receivers(None), now, out)
         missing = self._missing.get(message_id)
         if missing is not None:
-            self._drop_missing(message_id, missing)
+            self._missing.drop(message_id, missing)
 
     def broadcast_to_neighbors(self, message_id: MessageId, content: bytes, out: list[GossipEffect]) -> None:
         """Publish to all neighbors, which do not forward the message. iroh-gossip skips lazy neighbors."""
@@ -299,7 +264,7 @@ class PlumTree:
             counters.rejected += 1
             self.seen.add(digest, now)
             if (unwanted := self._missing.get(message_id)) is not None:
-                self._drop_missing(message_id, unwanted)
+                self._missing.drop(message_id, unwanted)
             return
         counters.delivered += 1
         counters.bytes_delivered += len(content)
@@ -334,8 +299,7 @@ class PlumTree:
             self._unkept.brought(sender, now)
         missing = self._missing.get(message_id)
         if missing is not None and missing.asked == sender:
-            self._release(sender, message_id)
-            self._settle(missing)
+            self._missing.cancel_graft(sender, message_id, missing)
 
     def ihave(self, sender: EndpointId, message: IHave, now: float) -> None:
         """Handle an IHave: schedule a Graft for each unknown id, in case its payload does not arrive."""
@@ -353,12 +317,12 @@ class PlumTree:
             return
         allowed = self._ids_rate.take(sender, now, len(news))
         counters.announced_ignored += len(news) - allowed
-        promised = self._promised.setdefault(sender, {})
         for message_id, hops in news[:allowed]:
-            if not self._expect(sender, message_id, hops, promised, now):
+            missing = self._missing.add(sender, message_id, hops, now)
+            if missing is None:
                 counters.announced_ignored += 1
-        if not promised:
-            del self._promised[sender]
+            elif missing.due == inf:
+                self._schedule_first_graft(message_id, missing, now)
 
     def graft(self, sender: EndpointId, message: Graft, now: float, out: list[GossipEffect]) -> None:
         """Handle a Graft: make ``sender`` eager, and send it the requested payload if that is cached."""
@@ -388,34 +352,25 @@ class PlumTree:
         for announcements in (self._announcements, self._late_announcements):
             if now >= announcements.due:
                 announcements.send(self.eager | self.lazy, out)
-        missing = self._missing
         if now >= self._first_expiry():
             self._expire(now, out)
-        if not missing:
-            self._timers.clear()
-        timers = self._timers
-        while timers and now >= timers[0][0]:
-            at, _, message_id = heapq.heappop(timers)
-            entry = missing.get(message_id)
-            if entry is not None and entry.due == at:
-                self._ask(message_id, entry, now, out)
+        for message_id, missing in self._missing.take_due(now):
+            self._ask(message_id, missing, now, out)
         self.due = min(
             self._announcements.due,
             self._late_announcements.due,
-            timers[0][0] if timers else inf,
+            self._missing.graft_at,
             self._first_expiry(),
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return (current usage, maximum) for each resource limit, keyed by the limit's name."""
-        config, promised, in_flight = self._config, self._promised.values(), self._in_flight.values()
+        config = self._config
         rated = max(len(self._ids_rate), self._answers.peers)
         return {
-            "gossip.missing_of_topic": (len(self._missing), config.max_missing_per_topic),
-            "gossip.missing_of_peer": (max(map(len, promised), default=0), config.max_missing_per_peer),
+            **self._missing.fill(),
             "gossip.unkept_promises": (len(self._unkept), MAX_UNKEPT),
             "gossip.bringers": (self._unkept.bringers, MAX_BRINGERS),
-            "gossip.grafts_of_peer": (max(in_flight, default=0), config.max_grafts_per_peer),
             "gossip.answers": (len(self._answers), config.max_answer_records),
             "gossip.rated_strangers": (rated, config.max_strangers),
             "gossip.repairs": (self.timing.repairs, MAX_REMEMBERED_REPAIRS),
@@ -529,80 +484,38 @@ class PlumTree:
 
     # --- missing payloads --------------------------------------------------------------------------------
 
-    def _expect(
-        self,
-        sender: EndpointId,
-        message_id: MessageId,
-        hops: int,
-        promised: dict[MessageId, None],
-        now: float,
-    ) -> bool:
-        """Record an announced payload as missing; return False if a limit forbids it."""
+    def _schedule_first_graft(self, message_id: MessageId, missing: MissingPayload, now: float) -> None:
         config = self._config
-        missing = self._missing.get(message_id)
-        if missing is None:
-            if (
-                len(promised) >= config.max_missing_per_peer
-                or len(self._missing) >= config.max_missing_per_topic
-                or self._missing_total.full()
-            ):
-                return False
-            missing = self._missing[message_id] = _Missing(now)
-            self._missing_total.used += 1
-            self.due = min(self.due, now + config.missing_s)
-        elif sender in missing.sources:
-            return True
-        elif (
-            len(missing.sources) >= config.max_sources_per_id or len(promised) >= config.max_missing_per_peer
-        ):
-            return False
-        missing.sources[sender] = hops
-        promised[message_id] = None
-        if missing.due == inf:
-            # Wait for an eager neighbor to push the payload before we send a Graft. Do not wait if there is
-            # no eager neighbor, and shorten the wait if one has just left.
-            wait_s = self.timing.timeout_s
-            if config.adaptive_graft and not self.eager:
-                wait_s = 0.0
-            elif now < self._cut_until:
-                wait_s = min(wait_s, config.cut_graft_timeout_s)
-            self._arm(message_id, missing, now + wait_s)
-        return True
+        # Wait for an eager neighbor to push the payload before we send a Graft. Do not wait if there is no
+        # eager neighbor, and shorten the wait if one has just left.
+        wait_s = self.timing.timeout_s
+        if config.adaptive_graft and not self.eager:
+            wait_s = 0.0
+        elif now < self._cut_until:
+            wait_s = min(wait_s, config.cut_graft_timeout_s)
+        self._missing.schedule(message_id, missing, now + wait_s)
+        self.due = min(self.due, missing.due, now + config.missing_s)
 
-    def _arm(self, message_id: MessageId, missing: _Missing, at: float) -> None:
-        tick = self._config.graft_tick_s
-        at = (int(at / tick) + 1) * tick
-        missing.due = at
-        self._serial += 1
-        heapq.heappush(self._timers, (at, self._serial, message_id))
-        self.due = min(self.due, at)
-
-    def _ask(self, message_id: MessageId, missing: _Missing, now: float, out: list[GossipEffect]) -> None:
-        """Request a payload that did not arrive in time.
-
-        Peers with too many unanswered Grafts are not asked.
-        """
+    def _ask(
+        self, message_id: MessageId, missing: MissingPayload, now: float, out: list[GossipEffect]
+    ) -> None:
+        """Send a Graft for a payload that did not arrive in time."""
         missing.due = inf
         if missing.asked is not None:
             self._counters.broken_promises += 1
             self._unkept.add(missing.asked, message_id, missing.heard_at)
-            self._release(missing.asked, message_id)
-            self._settle(missing)
-        free = [p for p in missing.sources if self._in_flight.get(p, 0) < self._config.max_grafts_per_peer]
-        if free:
-            peer = free[0]
-            hops = missing.sources.pop(peer)
-            missing.asked = peer
-            self._in_flight[peer] = self._in_flight.get(peer, 0) + 1
+            self._missing.cancel_graft(missing.asked, message_id, missing)
+        if source := self._missing.start_graft(missing):
+            peer, hops = source
             self._to_eager(peer)
             self._counters.grafts_sent += 1
             out.append(Send((peer,), self._topic_id, Graft(message_id, hops)))
         if missing.sources or missing.asked is not None:
             # Retry with another peer if the payload still does not arrive (PlumTree paper, p. 9).
-            self._arm(message_id, missing, now + self.timing.retry_s)
+            self._missing.schedule(message_id, missing, now + self.timing.retry_s)
         else:
             # No peer is left to ask. A later IHave will register the payload as missing again.
-            self._drop_missing(message_id, missing)
+            self._missing.drop(message_id, missing)
 
     def _first_expiry(self) -> float:
         oldest = next(iter(self._missing.values())).heard_at if self._missing else inf
@@ -610,7 +523,7 @@ class PlumTree:
 
     def _expire(self, now: float, out: list[GossipEffect]) -> None:
         """Stop waiting for overdue payloads, and report the peers whose IHaves turned out to be false."""
-        expired: list[tuple[MessageId, _Missing]] = []
+        expired: list[tuple[MessageId, MissingPayload]] = []
         for message_id, oldest in self._missing.items():
             if now < oldest.heard_at + self._config.missing_s:
                 break
@@ -618,22 +531,14 @@ class PlumTree:
                 self._unkept.add(peer, message_id, oldest.heard_at)
             expired.append((message_id, oldest))
         for message_id, oldest in expired:
-            self._drop_missing(message_id, oldest)
+            self._missing.drop(message_id, oldest)
         out += [PromisesBroken(*liar) for liar in self._unkept.judge(self.seen, now).items()]
-
-    def _settle(self, missing: _Missing) -> None:
-        """Stop counting the Graft for this payload as in flight: it was answered or has been given up."""
-        peer, missing.asked = missing.asked, None
-        if peer is not None and peer in self._in_flight:
-            self._in_flight[peer] -= 1
-            if self._in_flight[peer] <= 0:
-                del self._in_flight[peer]
 
     def _found(
         self,
         sender: EndpointId,
         onward: Gossip,
-        missing: _Missing,
+        missing: MissingPayload,
         now: float,
         out: list[GossipEffect],
     ) -> None:
@@ -648,7 +553,7 @@ class PlumTree:
             self.timing.repaired(message_id, missing.heard_at)
         else:
             self.timing.add(now - missing.heard_at)
-        self._drop_missing(message_id, missing)
+        self._missing.drop(message_id, missing)
         if not missing.sources:
             return
         best = min(missing.sources, key=missing.sources.__getitem__)
@@ -671,24 +576,6 @@ class PlumTree:
         self._to_lazy(sender)
         self._counters.prunes_sent += 1
         out.append(Send((sender,), self._topic_id, _PRUNE))
-
-    def _drop_missing(self, message_id: MessageId, missing: _Missing) -> None:
-        del self._missing[message_id]
-        self._missing_total.used -= 1
-        peers = list(missing.sources)
-        if missing.asked is not None:
-            peers.append(missing.asked)
-        self._settle(missing)
-        for peer in peers:
-            self._release(peer, message_id)
-
-    def _release(self, peer: EndpointId, message_id: MessageId) -> None:
-        """Forget that ``peer`` announced ``message_id``."""
-        promised = self._promised.get(peer)
-        if promised is not None:
-            promised.pop(message_id, None)
-            if not promised:
-                del self._promised[peer]
 
 
 def _gossip_size(message: Gossip) -> int:
