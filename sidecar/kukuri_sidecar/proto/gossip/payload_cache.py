@@ -102,12 +102,12 @@ class PayloadCache:
     A payload is evicted when it expires. If the cache is full, the oldest payloads are evicted early.
     """
 
-    __slots__ = ("_keep_s", "_line", "_max_bytes", "used_bytes")
+    __slots__ = ("_keep_s", "_max_bytes", "_order", "used_bytes")
 
     def __init__(self, *, keep_s: float, max_bytes: int) -> None:
         self._keep_s = keep_s
         self._max_bytes = max_bytes
-        self._line: deque[TopicPayloads] = deque()  # the topic of each cached payload, oldest first
+        self._order: deque[TopicPayloads] = deque()  # the topic of each cached payload, oldest first
         self.used_bytes = 0
 
     def put(self, shelf: TopicPayloads, message: Gossip, now: float) -> None:
@@ -115,7 +115,7 @@ class PayloadCache:
         if message.id in shelf:
             return
         shelf.add(message, now + self._keep_s)
-        self._line.append(shelf)
+        self._order.append(shelf)
         self.used_bytes += ENTRY_BYTES + len(message.content)
         while self.used_bytes > self._max_bytes:
             self._drop_oldest()
@@ -124,16 +124,16 @@ class PayloadCache:
         """Remove all payloads of a topic."""
         self.used_bytes -= ENTRY_BYTES * len(shelf) + shelf.content_bytes
         shelf.clear()
-        self._line = deque(where for where in self._line if where is not shelf)
+        self._order = deque(where for where in self._order if where is not shelf)
 
     def expire(self, now: float) -> None:
         """Remove expired payloads."""
-        while self._line and now >= self._line[0].expires_at:
+        while self._order and now >= self._order[0].expires_at:
             self._drop_oldest()
 
     def due(self) -> float | None:
         """Return when the oldest payload expires, None when there is none."""
-        return self._line[0].expires_at if self._line else None
+        return self._order[0].expires_at if self._order else None
 
     def _drop_oldest(self) -> None:
-        self.used_bytes -= ENTRY_BYTES + self._line.popleft().drop_oldest()
+        self.used_bytes -= ENTRY_BYTES + self._order.popleft().drop_oldest()

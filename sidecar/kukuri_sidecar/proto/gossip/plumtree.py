@@ -62,6 +62,7 @@ class PlumTree:
         "_accept",
         "_announcements",
         "_answers",
+        "_cached",
         "_config",
         "_copies",
         "_counters",
@@ -69,21 +70,20 @@ class PlumTree:
         "_digest",
         "_ids_per_frame",
         "_ids_rate",
+        "_is_flooding",
         "_late_announcements",
         "_max_body",
         "_missing",
         "_offers",
         "_own_tree",
         "_payloads",
-        "_rests",
-        "_shelf",
         "_shortcut",
         "_steering",
         "_steers_until",
         "_targets",
         "_topic_id",
         "_trees",
-        "_unkept",
+        "_undelivered",
         "due",
         "eager",
         "lazy",
@@ -121,7 +121,7 @@ class PlumTree:
         self.seen = SeenIds(config.seen_s)
         self.timing = GraftTiming(config)
         self._offers = Offers(config.cache_s if config.max_offered else 0.0)
-        self._shelf = TopicPayloads()
+        self._cached = TopicPayloads()
         # Cache of forwarding targets. Key: a payload's sender, or None for our own payloads. Value: the eager
         # and the lazy neighbors, without that sender.
         self._targets: dict[EndpointId | None, tuple[Peers, Peers]] = {}
@@ -132,7 +132,7 @@ class PlumTree:
             topic_id, wait_s=config.late_dispatch_s, ids_per_frame=self._ids_per_frame
         )
         self._missing = MissingPayloads(config, missing_total)
-        self._unkept = UndeliveredAnnouncements(config.missing_s)
+        self._undelivered = UndeliveredAnnouncements(config.missing_s)
         # The id of the one message whose duplicates currently trigger Prunes. Pruning on several messages at
         # once would split the tree.
         self._steering: bytes = b""
@@ -140,7 +140,7 @@ class PlumTree:
         self._steers_until = -inf
         # True while we push payloads to all neighbors, lazy ones included. We then prune less often, because
         # delivery hardly depends on the tree.
-        self._rests = False
+        self._is_flooding = False
         # Until this time the Graft timeout is shortened, because an eager neighbor has left.
         self._cut_until = -inf
         # Tracks a possibly shorter path: (neighbor that announced fewer hops, neighbor that it would replace,
@@ -167,12 +167,12 @@ class PlumTree:
 
     def offer_recent(self, peer: EndpointId, now: float) -> None:
         """Announce the latest payloads to a new neighbor, which may have been cut off from the swarm."""
-        for message_id, hops in self._shelf.newest(self._config.max_offered):
+        for message_id, hops in self._cached.newest(self._config.max_offered):
             self._announce((peer,), MessageId(message_id), hops, now)
 
     def withheld(self, peer: EndpointId, message_id: MessageId, hops: int, now: float) -> None:
         """Send ``peer`` an IHave for a payload that its send queue dropped, if we still have the payload."""
-        if message_id in self._shelf:
+        if message_id in self._cached:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
@@ -206,7 +206,7 @@ class PlumTree:
         """Release this topic's share of the caches and quotas that span all topics."""
         for peer in (*self.eager, *self.lazy):
             self._trees.forget(peer)
-        self._payloads.empty(self._shelf)
+        self._payloads.empty(self._cached)
         self._missing.close()
 
     # --- messages ----------------------------------------------------------------------------------------
@@ -219,7 +219,7 @@ class PlumTree:
             in_tree = message._replace(tree=self._own_tree.next(message_id, now))
             if _gossip_size(in_tree) <= self._max_body:
                 message = in_tree
-        self._payloads.put(self._shelf, message, now)
+        self._payloads.put(self._cached, message, now)
         if message_id in self.seen:
             # The message was broadcast before, so send only an IHave: a duplicate payload would make the
             # neighbors prune their links to us.
@@ -247,8 +247,8 @@ class PlumTree:
         """Handle a payload: deliver, forward and announce it, unless it is a duplicate or its id is wrong."""
         message_id, content, hops, tree = message
         counters = self._counters
-        if self._unkept.due != inf:
-            self._unkept.brought(sender, now)
+        if self._undelivered.due != inf:
+            self._undelivered.brought(sender, now)
         if message_id in self.seen:
             # The id is known, so this is a duplicate and its hash need not be checked.
             counters.duplicates += 1
@@ -276,7 +276,7 @@ class PlumTree:
             onward = Gossip(message_id, content, hops + 1 if hops < MAX_ROUND else hops, tree)
             missing = self._missing.get(message_id)
             if _gossip_size(onward) <= self._max_body:
-                self._payloads.put(self._shelf, onward, now)
+                self._payloads.put(self._cached, onward, now)
                 receivers = self._targets.get(sender)
                 eager, lazy = self._receivers(sender) if receivers is None else receivers
                 if missing is not None and self._config.spare_holders:
@@ -295,8 +295,8 @@ class PlumTree:
 
         We do not mark the id as seen. The id is unverified, so a peer could otherwise suppress any message.
         """
-        if self._unkept.due != inf:
-            self._unkept.brought(sender, now)
+        if self._undelivered.due != inf:
+            self._undelivered.brought(sender, now)
         missing = self._missing.get(message_id)
         if missing is not None and missing.asked == sender:
             self._missing.cancel_graft(sender, message_id, missing)
@@ -332,7 +332,7 @@ class PlumTree:
         elif message.id is not None and (sender in self.eager or sender in self.lazy):
             self._trees.doubt(sender, now)
         self._to_eager(sender)
-        payload = None if message.id is None else self._shelf.get(message.id)
+        payload = None if message.id is None else self._cached.get(message.id)
         if message.id is None or payload is None:
             return
         if self._answers.take(sender, message.id, now):
@@ -355,7 +355,7 @@ class PlumTree:
         if now >= self._first_expiry():
             self._expire(now, out)
         for message_id, missing in self._missing.take_due(now):
-            self._ask(message_id, missing, now, out)
+            self._send_graft(message_id, missing, now, out)
         self.due = min(
             self._announcements.due,
             self._late_announcements.due,
@@ -369,8 +369,8 @@ class PlumTree:
         rated = max(len(self._ids_rate), self._answers.peers)
         return {
             **self._missing.fill(),
-            "gossip.unkept_promises": (len(self._unkept), MAX_UNKEPT),
-            "gossip.bringers": (self._unkept.bringers, MAX_BRINGERS),
+            "gossip.unkept_promises": (len(self._undelivered), MAX_UNKEPT),
+            "gossip.bringers": (self._undelivered.bringers, MAX_BRINGERS),
             "gossip.answers": (len(self._answers), config.max_answer_records),
             "gossip.rated_strangers": (rated, config.max_strangers),
             "gossip.repairs": (self.timing.repairs, MAX_REMEMBERED_REPAIRS),
@@ -423,11 +423,13 @@ class PlumTree:
         """Decide whether this new message replaces ``_steering``, whose duplicates trigger Prunes."""
         copies = self._copies
         is_copied = copies.covers(content)
-        if now >= self._steers_until or message_id < self._steering or (self._rests and not is_copied):
+        if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):
             self._steering = message_id
             # Prune less often if all neighbors get full payloads anyway.
-            self._rests = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
-            self._steers_until = now + (self._config.calm_steer_s if self._rests else self._config.steer_s)
+            self._is_flooding = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
+            self._steers_until = now + (
+                self._config.calm_steer_s if self._is_flooding else self._config.steer_s
+            )
 
     def _steers(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the tree.
@@ -496,14 +498,14 @@ class PlumTree:
         self._missing.schedule(message_id, missing, now + wait_s)
         self.due = min(self.due, missing.due, now + config.missing_s)
 
-    def _ask(
+    def _send_graft(
         self, message_id: MessageId, missing: MissingPayload, now: float, out: list[GossipEffect]
     ) -> None:
         """Send a Graft for a payload that did not arrive in time."""
         missing.due = inf
         if missing.asked is not None:
             self._counters.broken_promises += 1
-            self._unkept.add(missing.asked, message_id, missing.heard_at)
+            self._undelivered.add(missing.asked, message_id, missing.heard_at)
             self._missing.cancel_graft(missing.asked, message_id, missing)
         if source := self._missing.start_graft(missing):
             peer, hops = source
@@ -519,7 +521,7 @@ class PlumTree:
 
     def _first_expiry(self) -> float:
         oldest = next(iter(self._missing.values())).heard_at if self._missing else inf
-        return min(oldest + self._config.missing_s, self._unkept.due)
+        return min(oldest + self._config.missing_s, self._undelivered.due)
 
     def _expire(self, now: float, out: list[GossipEffect]) -> None:
         """Stop waiting for overdue payloads, and report the peers whose IHaves turned out to be false."""
@@ -528,11 +530,11 @@ class PlumTree:
             if now < oldest.heard_at + self._config.missing_s:
                 break
             for peer in oldest.sources:
-                self._unkept.add(peer, message_id, oldest.heard_at)
+                self._undelivered.add(peer, message_id, oldest.heard_at)
             expired.append((message_id, oldest))
         for message_id, oldest in expired:
             self._missing.drop(message_id, oldest)
-        out += [PromisesBroken(*liar) for liar in self._unkept.judge(self.seen, now).items()]
+        out += [PromisesBroken(*liar) for liar in self._undelivered.judge(self.seen, now).items()]
 
     def _found(
         self,

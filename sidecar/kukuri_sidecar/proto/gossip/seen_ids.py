@@ -23,43 +23,43 @@ class SeenIds:
     many for an attacker to craft a message that matches a given id.
     """
 
-    __slots__ = ("_came_at", "_expired", "_keep_s", "_shelves", "_where")
+    __slots__ = ("_buckets", "_came_at", "_expired", "_keep_s", "_prefixes")
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
         # The stored ids, in hash buckets. Key: the first 10 bits of an id. Value: the concatenated
         # ``id[2:10]`` of all ids in the bucket, oldest first.
-        self._shelves: dict[int, bytearray] = {}
-        self._where = array("H")  # The hash bucket of each id, oldest id first.
+        self._buckets: dict[int, bytearray] = {}
+        self._prefixes = array("H")  # The hash bucket of each id, oldest id first.
         self._came_at = array("d")  # the arrival time of each id, oldest first
         # Batches of expired ids, which we keep for another ``LAG_S`` seconds. Each batch is (deletion time,
         # ids by hash bucket).
         self._expired: list[tuple[float, dict[int, bytearray]]] = []
 
     def __len__(self) -> int:
-        return len(self._where)
+        return len(self._prefixes)
 
     # The parameter is ``Any`` because the ``Container`` protocol must accept every type.
     def __contains__(self, message_id: Any) -> bool:
-        shelf = self._shelves.get(message_id[0] << 2 | message_id[1] >> 6)
-        return shelf is not None and message_id[2:10] in shelf
+        bucket = self._buckets.get(message_id[0] << 2 | message_id[1] >> 6)
+        return bucket is not None and message_id[2:10] in bucket
 
     def is_recent(self, message_id: bytes, now: float) -> bool:
         """Return whether the id is known, or expired so recently that other members may still know it."""
-        where, part = message_id[0] << 2 | message_id[1] >> 6, message_id[2:10]
-        for until, shelves in self._expired:
-            if now < until and part in shelves.get(where, b""):
+        prefix, part = message_id[0] << 2 | message_id[1] >> 6, message_id[2:10]
+        for until, buckets in self._expired:
+            if now < until and part in buckets.get(prefix, b""):
                 return True
-        return part in self._shelves.get(where, b"")
+        return part in self._buckets.get(prefix, b"")
 
     def add(self, message_id: bytes, now: float) -> None:
         """Add an id that is not known yet."""
-        where = message_id[0] << 2 | message_id[1] >> 6
-        shelf = self._shelves.get(where)
-        if shelf is None:
-            shelf = self._shelves[where] = bytearray()
-        shelf += message_id[2:10]
-        self._where.append(where)
+        prefix = message_id[0] << 2 | message_id[1] >> 6
+        bucket = self._buckets.get(prefix)
+        if bucket is None:
+            bucket = self._buckets[prefix] = bytearray()
+        bucket += message_id[2:10]
+        self._prefixes.append(prefix)
         self._came_at.append(now)
 
     def expire(self, now: float) -> None:
@@ -72,13 +72,13 @@ class SeenIds:
     def forget_oldest(self, count: int) -> dict[int, bytearray]:
         """Remove up to ``count`` of the oldest ids, and return them grouped by hash bucket."""
         removed = {}
-        for where, gone in Counter(self._where[:count]).items():
-            shelf = self._shelves[where]
-            removed[where] = shelf[: 8 * gone]
-            del shelf[: 8 * gone]
-            if not shelf:
-                del self._shelves[where]
-        del self._where[:count]
+        for prefix, gone in Counter(self._prefixes[:count]).items():
+            bucket = self._buckets[prefix]
+            removed[prefix] = bucket[: 8 * gone]
+            del bucket[: 8 * gone]
+            if not bucket:
+                del self._buckets[prefix]
+        del self._prefixes[:count]
         del self._came_at[:count]
         return removed
 

@@ -45,7 +45,7 @@ class UndeliveredAnnouncements:
     def add(self, peer: EndpointId, message_id: MessageId, heard_at: float) -> None:
         """Record that ``peer`` did not deliver a payload that was first announced at ``heard_at``."""
         self._promises.append((heard_at, message_id, peer))
-        self._look()
+        self._update_due()
 
     def brought(self, peer: EndpointId, now: float) -> None:
         """Record that ``peer`` delivered a payload. This matters only while announcements are tracked."""
@@ -64,10 +64,10 @@ class UndeliveredAnnouncements:
             is_awake = now - heard_at - self._patience_s < OWN_DELAY_S
             if is_awake and message_id not in seen and self._brought_at.get(peer, -inf) < heard_at:
                 liars[peer] = liars.get(peer, 0) + 1
-            self._look()
+            self._update_due()
         return liars
 
-    def _look(self) -> None:
+    def _update_due(self) -> None:
         if self._promises:
             self.due = self._promises[0][0] + self._patience_s
         else:

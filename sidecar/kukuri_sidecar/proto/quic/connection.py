@@ -86,12 +86,12 @@ class ConnectionCore:
         "_is_late",
         "_is_reset",
         "_keep_alive_s",
+        "_liveness_due",
         "_local_close",
         "_paths",
         "_pinged_at",
         "_quic",
         "_rekey_at",
-        "_rests_until",
         "_shown_address",
         "_table",
         "alpn",
@@ -137,7 +137,7 @@ class ConnectionCore:
         self._is_reset = False
         self._keep_alive_s = inf
         self._pinged_at = self._doubted_at = -inf
-        self._rests_until = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
+        self._liveness_due = -inf  # Neither a keep-alive nor the dead-peer timeout is due before this time.
         self._rekey_at = table.limits.key_update_packets
 
     # --- methods called by EndpointCore ---------------------------------------------------------------------
@@ -273,9 +273,9 @@ class ConnectionCore:
         else:
             # Recompute the cached keep-alive and dead-peer deadlines only if they may precede aioquic's
             # timer. A stale value is safe, because traffic only postpones these deadlines.
-            if timer >= self._rests_until:
-                self._rests_until = min(self.ping_at, self._dead_at)
-            self.due = min(timer, self._rests_until)
+            if timer >= self._liveness_due:
+                self._liveness_due = min(self.ping_at, self._dead_at)
+            self.due = min(timer, self._liveness_due)
         if migration is not None:
             self.due = min(self.due, migration.due)
         # Sending may have issued connection ids or rolled back a failed migration, so collect those events.
@@ -329,7 +329,7 @@ class ConnectionCore:
         """Apply changed limits to keep-alives and the dead-peer timeout."""
         if self.phase is Phase.LIVE:
             self._keep_alive_s = self._jittered_keep_alive()
-            self._rests_until = -inf
+            self._liveness_due = -inf
             self._touch()
 
     def add_candidates(self, candidates: Iterable[Address]) -> list[Datagram]:
@@ -483,7 +483,7 @@ class ConnectionCore:
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._pinged_at = self._doubted_at = now
-            self._rests_until = -inf
+            self._liveness_due = -inf
             self._touch()
 
     def try_paths(self, addresses: Iterable[Address], *, is_mutual: bool = False) -> None:

@@ -102,12 +102,12 @@ class EndpointCore:
                 continue
             if isinstance(owner, ClosedConnection):
                 if now < owner.until:
-                    self._late(owner)
+                    self._resend_close(owner)
                     continue
                 self._forget_farewells(now)
                 owner = None
             if owner is None:
-                owner = self._stranger(data, address, now)
+                owner = self._on_unknown_cid(data, address, now)
                 if owner is None:
                     continue
             if run_owner is not None and run_address is not None:
@@ -211,7 +211,7 @@ class EndpointCore:
         table, limits = self._table, self._limits
         return {
             "quic.connections": (table.live, limits.max_connections),
-            "quic.relayed": (len(self._relayed_guests()), limits.max_relayed),
+            "quic.relayed": (len(self._relayed_inbound()), limits.max_relayed),
             "quic.dials": (len(table.dials), limits.max_dials),
             "quic.half_open": (len(table.half_open), limits.max_half_open),
             "quic.farewells": (len(self._farewells), MAX_FAREWELLS),
@@ -252,7 +252,7 @@ class EndpointCore:
 
     # --- internals -----------------------------------------------------------------------------------------
 
-    def _stranger(self, data: bytes, address: Address, now: float) -> ConnectionCore | None:
+    def _on_unknown_cid(self, data: bytes, address: Address, now: float) -> ConnectionCore | None:
         """Handle a datagram with an unknown connection id; return the connection that it opens, if any."""
         admission = self._admission
         if not admission.stranger(now):
@@ -270,7 +270,7 @@ class EndpointCore:
                         return None
             admission.answer_stray(data, address, now)
             return None
-        may_begin, slow = self._place_for(address[0], now)
+        may_begin, slow = self._handshake_slot(address[0], now)
         admitted = admission.initial(
             data,
             address,
@@ -303,7 +303,7 @@ class EndpointCore:
         self._table.half_open[connection] = address
         return connection
 
-    def _place_for(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
+    def _handshake_slot(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
         """Decide whether the IP address ``host`` may start a handshake.
 
         Returns the decision and the unfinished handshake to evict, if any. Eviction stops attackers from
@@ -333,13 +333,13 @@ class EndpointCore:
         """
         most = self._limits.max_connections_per_ip
         if is_mapped(host):
-            return len(self._relayed_guests()) < self._limits.max_relayed
-        guests = [connection.address[0] for connection in self.live if connection.inbound]
-        near = sum(prefix_of(guest) == prefix_of(host) for guest in guests)
+            return len(self._relayed_inbound()) < self._limits.max_relayed
+        clients = [connection.address[0] for connection in self.live if connection.inbound]
+        near = sum(prefix_of(client) == prefix_of(host) for client in clients)
         is_crowd = near >= 2 * most and ipaddress.ip_address(host).is_global
-        return is_loopback(host) or (guests.count(host) < most and not is_crowd)
+        return is_loopback(host) or (clients.count(host) < most and not is_crowd)
 
-    def _relayed_guests(self) -> list[ConnectionCore]:
+    def _relayed_inbound(self) -> list[ConnectionCore]:
         return [
             connection for connection in self.live if connection.inbound and is_mapped(connection.address[0])
         ]
@@ -390,7 +390,7 @@ class EndpointCore:
         if len(self._farewells) > MAX_FAREWELLS:
             self._drop_farewell(next(iter(self._farewells)))
 
-    def _late(self, farewell: ClosedConnection) -> None:
+    def _resend_close(self, farewell: ClosedConnection) -> None:
         """Resend our CONNECTION_CLOSE on the 1st, 2nd, 4th, 8th, ... late packet (RFC 9000 10.2.1)."""
         farewell.seen += 1
         if farewell.seen & (farewell.seen - 1) == 0:

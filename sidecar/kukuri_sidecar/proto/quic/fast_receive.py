@@ -93,7 +93,7 @@ class FastReceive(MultipathConnection):
     _receiving: Any = None
     _full_bytes: float = FULL_BYTES
     # True if the last datagram was full-sized, so the peer may be waiting for our ACK to send more.
-    _is_held_up = False
+    _may_be_blocked = False
     _unanswered = 0  # Ack-eliciting packets received since we last sent an ACK.
     _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
@@ -134,7 +134,7 @@ class FastReceive(MultipathConnection):
                 super().receive_datagram(data, addr, now)
             return
         masks = header_masks(armed[0].hp, samples)
-        self._is_held_up = len(run[-1]) >= self._full_bytes
+        self._may_be_blocked = len(run[-1]) >= self._full_bytes
         at = 0
         while at < len(run):
             reached = self._take_packets(run, at, masks, addr, now)
@@ -282,7 +282,7 @@ class FastReceive(MultipathConnection):
             elif space.ack_at > soon and (
                 # Acknowledge sooner if many packets await an ACK, the peer may be blocked, or a gap in the
                 # packet numbers suggests a loss.
-                after > LONE_PACKETS or self._is_held_up or begin != expected
+                after > LONE_PACKETS or self._may_be_blocked or begin != expected
             ):
                 space.ack_at = soon
 
