@@ -129,9 +129,10 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
     import anyio
 
     from kukuri_sidecar.errors import InvalidConfig
+    from kukuri_sidecar.program_files import exit_now
 
     # Exit at once on SIGTERM or closed stdin: a server has nothing to save and no peer to notify.
-    end.on_end(partial(os._exit, 0))
+    end.on_end(partial(exit_now, 0))
     start = {"dht": _dht, "relay": _relay}.get(arguments.mode, _records)
     async with anyio.create_task_group() as tasks:
         try:

@@ -1,0 +1,113 @@
+"""Keeps the frozen program running when an update replaces or deletes its folder.
+
+Many modules are imported on first use, by which time their files may be gone or belong to another version.
+The program therefore keeps its code files open. When an import finds one of them replaced, the open files
+are copied to a temporary folder, and all later imports read that copy.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
+from io import FileIO
+from typing import NoReturn, Protocol
+
+_CODE_SUFFIXES = {"so", "dylib", "pyd", "dll", "zip"}
+_COPY_BYTES = 1 << 16
+
+
+class ModuleArchive(Protocol):
+    """PyInstaller's reader for the Python modules inside the executable."""
+
+    toc: dict[str, object]
+    _filename: str  # PyInstaller opens this path again for every import.
+
+
+def keep_open() -> None:
+    """Open the code files of the frozen program. Does nothing when the program runs from sources."""
+    if hasattr(sys, "_MEIPASS"):
+        finder = OriginalCodeFinder(sys._MEIPASS, sys.modules["pyimod02_importers"].pyz_archive)
+        sys.meta_path.insert(sys.meta_path.index(PathFinder), finder)
+        atexit.register(_remove_copy)
+
+
+def exit_now(code: int) -> NoReturn:
+    """End the process like ``os._exit``, after deleting the temporary copy if there is one."""
+    try:
+        _remove_copy()
+    finally:
+        os._exit(code)
+
+
+def _remove_copy() -> None:
+    for finder in sys.meta_path:
+        if isinstance(finder, OriginalCodeFinder) and finder.copy is not None:
+            import shutil
+
+            shutil.rmtree(finder.copy, ignore_errors=True)
+
+
+class OriginalCodeFinder:
+    """Import hook that finds the modules of the version that was started."""
+
+    def __init__(self, folder: str, archive: ModuleArchive) -> None:
+        self._folder = folder
+        self._archive = archive
+        self._executable = FileIO(archive._filename)
+        self._libraries = {path: FileIO(path) for path in _libraries(folder)}
+        self.copy: str | None = None
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, _target: object = None, /
+    ) -> ModuleSpec | None:
+        """Find a module in the temporary copy, or return None to leave the import to PyInstaller."""
+        # Python holds its global import lock here, so only one thread makes the copy.
+        if self.copy is None and any(map(_is_replaced, self._files_of(name))):
+            self.copy = self._make_copy()
+        if self.copy is None or name in self._archive.toc:
+            return None
+        return PathFinder.find_spec(
+            name, [one.replace(self._folder, self.copy, 1) for one in path or sys.path]
+        )
+
+    def _files_of(self, module: str) -> list[FileIO]:
+        """Return the files that could contain ``module``."""
+        if module in self._archive.toc:
+            return [self._executable]
+        stem = f"{os.sep}{module.rpartition('.')[2]}."
+        return [file for path, file in self._libraries.items() if stem in path or path.endswith(".zip")]
+
+    def _make_copy(self) -> str:
+        # tempfile and shutil cannot be used here, because importing them needs the copy.
+        temporary = os.environ.get("TMPDIR") or os.environ.get("TEMP") or "/tmp"  # noqa: S108
+        copy = os.path.join(temporary, f"kukuri-sidecar-{os.urandom(8).hex()}")
+        os.mkdir(copy, 0o700)
+        for path, file in self._libraries.items():
+            _save(file, path.replace(self._folder, copy, 1))
+        executable = os.path.join(copy, "executable")
+        _save(self._executable, executable)
+        self._archive._filename = executable
+        return copy
+
+
+def _libraries(folder: str) -> Iterator[str]:
+    for parent, _, names in os.walk(folder):
+        yield from (os.path.join(parent, name) for name in names if _CODE_SUFFIXES & set(name.split(".")[1:]))
+
+
+def _is_replaced(file: FileIO) -> bool:
+    try:
+        return not os.path.samestat(os.stat(file.name), os.fstat(file.fileno()))
+    except OSError:
+        return True
+
+
+def _save(source: FileIO, path: str) -> None:
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    source.seek(0)
+    with open(path, "wb") as target:
+        while chunk := source.read(_COPY_BYTES):
+            target.write(chunk)

@@ -1,0 +1,62 @@
+"""An update replaces the program's folder while the program runs."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from peers.sidecar import ROOT, command, node, sidecar
+
+pytestmark = [pytest.mark.e2e, pytest.mark.anyio]
+
+TOPIC = "07" * 32
+WINE = ROOT / "tests/windows/kukuri-sidecar"
+
+
+def move_away(folder):
+    folder.rename(folder.with_name("old"))
+
+
+def replace_each_file(folder):
+    """Put files there that break whoever reads them, as those of another version may."""
+    for file in folder.rglob("*"):
+        if file.is_file() and not file.name.startswith("lib"):  # one soname is one ABI in every version
+            file.unlink()
+            file.write_bytes(b"another version\n")
+
+
+def replace_the_libraries_first(folder):
+    replace_each_file(folder / "_internal")
+
+
+def install(folder, temporary):
+    """Copy the program under test to `folder`, and return the arguments that start that copy."""
+    program = Path(*command(frozen=True))
+    env = {"TMPDIR": str(temporary)}
+    if program == WINE:
+        shutil.copytree(ROOT / "dist/win-64/kukuri-sidecar", folder)
+        return {"env": {**env, "PROGRAM_FOLDER": str(folder)}}
+    shutil.copytree(program.parent, folder)
+    return {"env": env, "line": [str(folder / program.name)]}
+
+
+@pytest.mark.parametrize("update", [shutil.rmtree, move_away, replace_each_file, replace_the_libraries_first])
+async def test_features_that_load_late_work_after_an_update(tmp_path, update):
+    folder, temporary = tmp_path / "program", tmp_path / "tmp"
+    temporary.mkdir()
+    async with sidecar(**install(folder, temporary)) as updated, node(frozen=True) as other:
+        await updated.initialize()
+        assert os.listdir(temporary) == []
+        update(folder)
+
+        await updated.join(TOPIC, mode="signed", history={"hours": 1})
+        await other.join(TOPIC, updated.address, mode="signed")
+        await other.wait("topic.state", state="joined")
+        await other.publish(TOPIC, b"still here?")
+        assert await updated.wait_messages(TOPIC, 1) == [b"still here?"]
+        assert len((await updated.call("topic.history", topic_id=TOPIC))["messages"]) == 1
+        assert (await updated.call("diagnostics.run"))["results"]
+    assert updated.process.returncode == 0
+    assert not [line for line in updated.log if "Traceback" in line]
+    assert not list(temporary.glob("*/executable"))
