@@ -36,6 +36,7 @@ if aioquic.__version__ != TESTED_AIOQUIC:
 with left_out(
     {
         "OpenSSL": {"crypto": None},
+        "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We never write qlog files.
         "certifi": {},
         "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
         "service_identity": {},
