@@ -33,12 +33,11 @@ def replace_the_libraries_first(folder):
 def install(folder, temporary):
     """Copy the program under test to `folder`, and return the arguments that start that copy."""
     program = Path(*command(frozen=True))
-    env = {"TMPDIR": str(temporary)}
     if program == WINE:
         shutil.copytree(ROOT / "dist/win-64/kukuri-sidecar", folder)
-        return {"env": {**env, "PROGRAM_FOLDER": str(folder)}}
+        return {"env": {"WINETEMP": f"Z:{temporary}", "PROGRAM_FOLDER": str(folder)}}
     shutil.copytree(program.parent, folder)
-    return {"env": env, "line": [str(folder / program.name)]}
+    return {"env": {"TMPDIR": str(temporary)}, "line": [str(folder / program.name)]}
 
 
 @pytest.mark.parametrize("update", [shutil.rmtree, move_away, replace_each_file, replace_the_libraries_first])
@@ -59,4 +58,4 @@ async def test_features_that_load_late_work_after_an_update(tmp_path, update):
         assert (await updated.call("diagnostics.run"))["results"]
     assert updated.process.returncode == 0
     assert not [line for line in updated.log if "Traceback" in line]
-    assert not list(temporary.glob("*/executable"))
+    assert os.listdir(temporary) == []
