@@ -36,7 +36,7 @@ if aioquic.__version__ != TESTED_AIOQUIC:
 with left_out(
     {
         "OpenSSL": {"crypto": None},
-        "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We never write qlog files.
+        "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We write no qlog.
         "certifi": {},
         "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
         "service_identity": {},
