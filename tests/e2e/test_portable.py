@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar import __version__
+from peers.orphans import STATES, WAYS, kill_again_and_again
 from peers.sidecar import ROOT
 from peers.talk import talk
 
@@ -18,6 +19,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(1200)]
 PLATFORMS = os.environ.get("PLATFORMS", "linux-64").split()
 DIST = ROOT / "dist"
 each = pytest.mark.parametrize("platform", PLATFORMS)
+each_linux = pytest.mark.parametrize("platform", [name for name in PLATFORMS if name.startswith("linux")])
 
 
 def run(platform: str, *arguments: str) -> str:
@@ -54,8 +56,15 @@ def test_thousand_messages_each_way_with_linux(platform: str) -> None:
     anyio.run(talk, [str(DIST / platform / "start")], [str(DIST / "linux-64" / "start")], 1_000)
 
 
+@each_linux
+def test_it_ends_with_its_host(platform: str) -> None:
+    """The Python in these programs has no `os.pidfd_open`."""
+    ends, _ = kill_again_and_again([str(DIST / platform / "start")], len(WAYS) * len(STATES))
+    assert [end for end in ends if end.seconds is None] == []
+
+
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("debootstrap"), reason="needs root and debootstrap")
-@pytest.mark.parametrize("platform", [name for name in PLATFORMS if name.startswith("linux")])
+@each_linux
 def test_it_talks_in_debian_11(platform: str) -> None:
     """With nothing but that system's own libraries, of 2021."""
     system = ROOT / ".cache" / "debian-11" / platform

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -73,6 +74,24 @@ def test_the_parent_dies_while_somebody_holds_the_pipe(
         parent.kill()
         assert host.end() is True
         assert Waiting(wait, pipe[0], parent.pid).end() is True, "dead, and not collected yet"
+
+
+@pytest.mark.parametrize("lacking", ["python", "kernel"])
+@pytest.mark.parametrize("parent_dies", [True, False])
+def test_both_ends_are_seen_without_a_pidfd(
+    lacking: str, parent_dies: bool, pipe: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "pidfd_open", Mock(side_effect=OSError), raising=False)
+    if lacking == "python":
+        monkeypatch.delattr(os, "pidfd_open")
+    monkeypatch.setattr(os, "getppid", lambda: 2)
+    host = Waiting(lifetime_posix._wait_by_poll, pipe[0], 2)
+    assert not host.is_over()
+    if parent_dies:
+        monkeypatch.setattr(os, "getppid", lambda: 1)
+    else:
+        os.close(pipe.pop())
+    assert host.end() is parent_dies
 
 
 def test_a_parent_that_died_before_we_looked(wait: Wait, pipe: list[int]) -> None:

@@ -20,6 +20,7 @@ assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Wi
 PARENT_GONE = "parent gone"
 # A kqueue low-water mark larger than any pipe or socket buffer; macOS clamps it to the buffer size.
 ANY_PIPE_BYTES = 1 << 30
+PARENT_POLL_MS = 500  # Without a pidfd, we check at this interval whether the parent process is alive.
 
 
 def watch(
@@ -49,16 +50,20 @@ def _wait_by_poll(stdin_fd: int, parent_pid: int) -> bool:
     # POLLIN is not requested, so input does not wake this thread; POLLHUP is always reported. Node.js gives
     # us a socketpair as stdin, whose half-close is reported as POLLRDHUP (Linux only).
     poll.register(stdin_fd, getattr(select, "POLLRDHUP", 0))
-    parent_fd = -1
-    if parent_pid > 1 and hasattr(os, "pidfd_open"):
-        # If pidfd_open fails (parent gone, old kernel, no free descriptor), only stdin is watched.
+    if parent_pid <= 1:
+        poll.poll()
+        return False
+    parent_fd = None
+    # The portable builds have no pidfd_open, because their Python is built for old kernels.
+    if hasattr(os, "pidfd_open"):
         with suppress(OSError):
             parent_fd = os.pidfd_open(parent_pid)
             poll.register(parent_fd, select.POLLIN)
-        # If we were reparented, the parent is already dead, and its pid may have been reused.
-        if os.getppid() != parent_pid:
-            return True
-    return poll.poll()[0][0] == parent_fd
+    # When the parent exits, the kernel reparents this process, so getppid() changes.
+    while os.getppid() == parent_pid:
+        if events := poll.poll(PARENT_POLL_MS if parent_fd is None else None):
+            return events[0][0] == parent_fd
+    return True
 
 
 def _wait_by_kqueue(stdin_fd: int, parent_pid: int) -> bool:
