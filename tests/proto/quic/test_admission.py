@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv6Address
+from itertools import product
+
 import pytest
 
-from kukuri_sidecar.proto.quic.admission import MAX_PREFIXES, MAX_RESET_BYTES
+from kukuri_sidecar.proto.quic.admission import MAX_PREFIXES, MAX_RESET_BYTES, prefix_of
 from kukuri_sidecar.proto.quic.endpoint import EndpointCore
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -304,3 +307,9 @@ def test_unknown_datagrams_have_a_budget_that_known_connections_do_not_use() -> 
     dialled.send(up, b"still here", is_end=True)
     client.pump()
     assert net.run(1, lambda: server.data(up) == b"still here")
+
+
+def test_an_ipv6_prefix_is_the_same_wherever_zeros_are_abbreviated() -> None:
+    for groups in product(("0", "2a00"), repeat=8):
+        assert prefix_of(str(IPv6Address(":".join(groups)))) == ":".join(groups[:3])
+    assert prefix_of("fe80::1%eth0") == prefix_of("fe80::2")

@@ -275,6 +275,11 @@ def is_loopback(host: str) -> bool:
 def prefix_of(host: str) -> str:
     """Return the IPv4 /24 or IPv6 /48 prefix of an address, as the key for per-network limits.
 
-    The address is cut as text, so the prefix is inexact if "::" abbreviates one of the first three groups.
+    ``host`` must be in canonical form, as sockets report it. This runs for every inbound connection on each
+    Initial packet, so it avoids the slower ``ipaddress`` module.
     """
-    return ":".join(host.split(":")[:3]) if ":" in host else host.rpartition(".")[0]
+    if ":" not in host:
+        return host.rpartition(".")[0]
+    omitted_groups = ":0" * (8 - host.count(":"))
+    first, second, third, _ = host.replace("::", omitted_groups + ":").split(":", 3)
+    return f"{first or 0}:{second}:{third}"
