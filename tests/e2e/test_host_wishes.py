@@ -42,7 +42,8 @@ async def test_a_blocked_peer_is_refused_now_and_after_a_restart(tmp_path: Path)
             await refused(other, "refused", "peer.connect", peer=host.address)
             (row,) = (await host.call("peer.list", state="blocked"))["peers"]
             assert (row["endpoint_id"], row["state"], row["weight"]) == (other.endpoint_id, "blocked", -5)
-            await other.call("topic.leave", topic_id=topic)  # else its redials cross the last dial below
+            # An unanswered Join would make `other` close the connection that the last line opens.
+            await other.call("topic.leave", topic_id=topic)
             assert await close_stdin(host) == 0
         async with node(data_dir=profile) as host:
             await refused(host, "peer_blocked", "peer.connect", peer=other.address)

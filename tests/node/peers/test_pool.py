@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from random import Random
-from typing import cast
+from typing import Any, cast
 
 import anyio
 import pytest
 
-from kukuri_sidecar.errors import DialTimeout, LimitReached, NoAddresses
+from kukuri_sidecar.errors import DialTimeout, LimitReached, NoAddresses, Refused
 from kukuri_sidecar.node.discovery.provider import Discovered, DiscoveryProvider
 from kukuri_sidecar.node.discovery.race import Race
 from kukuri_sidecar.node.peers import dial
@@ -31,6 +31,24 @@ CONNECT_S = 0.06  # the simulated handshake
 async def world(rng: Random) -> AsyncIterator[World]:
     async with simulated_world(rng) as world:
         yield world
+
+
+async def test_a_connection_that_ends_with_its_handshake_is_no_timeout(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A busy node reads the end of the handshake and the peer's close in one batch."""
+    a, b = await world.node(), await world.node()
+    handshake = a.endpoint.dial
+
+    async def dial_and_lose(*args: Any, **options: Any) -> object:
+        connection = await handshake(*args, **options)
+        await b.peers.disconnect(a.id, forget=False)
+        await until(lambda: not a.peers.connected)
+        return connection
+
+    monkeypatch.setattr(a.endpoint, "dial", dial_and_lose)
+    with pytest.raises(Refused, match="closed at once"):
+        await a.peers.connect(b.hint, 10)
 
 
 # --- relays -------------------------------------------------------------------------------------------------

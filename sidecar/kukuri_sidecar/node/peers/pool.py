@@ -14,6 +14,7 @@ from kukuri_sidecar.errors import (
     Cancelled,
     DialTimeout,
     InvalidPeer,
+    Refused,
     SidecarError,
     TransportError,
     UnknownPeer,
@@ -314,11 +315,11 @@ class PeerPool(Service):
             if not peer.connections:
                 if dial.is_given_up:
                     raise Cancelled("disconnected meanwhile")
-                if waiting.cancelled_caught or peer.last_error is None:
+                if waiting.cancelled_caught:
                     tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
                     raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
                 # Raise a copy, so that the stored error does not keep a traceback and its frames alive.
-                raise copy(peer.last_error)
+                raise copy(peer.last_error) or Refused("the connection was closed at once", reason="closed")
         connection = peer.connections[-1]
         peer.is_kept = peer.is_kept or persist
         return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
