@@ -228,8 +228,9 @@ fuzz: setup .cache/pypy/pypy3 ## [ONLY="dns quic"] [SECONDS=120] [CASES=10000000
 thin: setup ## more messages than a line carries, which becomes thin and wide again: what waits, what does not? (root)
 	$(PY) -m pytest -s -m slow tests/e2e/test_bandwidth.py
 
-orphans: $(BINARY) $(ONE_FILE) ## [COUNT=1000]: kill sidecars and their hosts in every way: is anything of them left?
-	@$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $^
+orphans: $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ## [COUNT=1000] [PLATFORMS="linux-64 win-64"]: kill sidecars and their hosts in every way: how soon are they gone?
+	@$(if $(filter-out dist/win-64/%,$^),$(PY) tests/peers/orphans.py $(or $(COUNT),1000) $(filter-out dist/win-64/%,$^))
+	@$(if $(filter dist/win-64/%,$^),tests/windows/orphans.sh $(or $(COUNT),1000))
 
 audit: setup ## known holes in everything that we use, by pip-audit, npm audit and cargo audit (internet)
 	@build/need.sh python node cargo

@@ -59,7 +59,8 @@ sys.exit(not kernel.GenerateConsoleCtrlEvent(0, 0))
 """
 START_S = 0.3  # approximate duration of a start
 SETTLE_S = 0.5  # until a blocked sidecar has stopped reading
-LIMIT_S = 30.0  # the limit is 1.5 s; a process that lives longer than this on a busy machine is an orphan
+PROMISED_S = 1.5  # the report marks longer times
+LIMIT_S = 30.0  # a process that lives longer than this on a busy machine is an orphan
 AT_ONCE = os.cpu_count() or 1
 CONFIG = {
     "net": {"bind_v4": "127.0.0.1:0", "bind_v6": None},
@@ -166,7 +167,8 @@ def main(arguments: Sequence[str]) -> int:
             seconds = [end.seconds for end in ends if (end.way, end.state) == (way, state)]
             orphans = seconds.count(None)
             longest = max((one for one in seconds if one is not None), default=0.0)
-            print(f"  {way:25}{state:13}{len(seconds):5} ends, {orphans} orphans, longest {longest:.2f} s")
+            row = f"  {way:25}{state:13}{len(seconds):5} ends, {orphans} orphans, longest {longest:.2f} s"
+            print(row if longest <= PROMISED_S else f"{row}: over {PROMISED_S} s")
             is_clean = is_clean and not orphans
     return not is_clean
 

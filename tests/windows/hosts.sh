@@ -40,6 +40,8 @@ PYTHONPATH=$(z "$PWD/$tools") try "Python client" python -m pytest --confcutdir 
 PYTHONPATH="$(z "$PWD/$tools");$(z "$PWD/sidecar");$(z "$PWD/tests")" try "files of the profile" \
   python -m pytest -p no:cacheprovider tests/node/storage/test_profile.py tests/node/storage/test_windows.py
 
+try "ends of the host" tests/windows/orphans.sh 100
+
 # Node cannot use pipes that Wine takes over from Linux, so Python gives it some of Windows.
 on_pipes='import subprocess as s, sys
 done = s.run(sys.argv[1:], input=b"", stdout=s.PIPE, stderr=s.STDOUT)
