@@ -52,5 +52,5 @@ def is_loopback(host: object) -> bool:
 
 
 def guard_sidecars() -> None:
-    """Make every sidecar that starts from here refuse a configuration with public relays or resolvers."""
+    """Make every sidecar that starts from here refuse a configuration with default public servers."""
     os.environ["KUKURI_TEST_GUARD"] = "1"

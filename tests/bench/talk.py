@@ -50,6 +50,7 @@ class SidecarPair:
                 "net": net,
                 "dht": {"bootstrap_nodes": []},
                 "dns": {"origins": []},
+                "pkarr": {"relays": []},
                 "relay": {"urls": []},
             }
             answered(host, request("initialize", {"api_version": 1, "ephemeral": True, "config": config}))

@@ -49,7 +49,8 @@ async def test_j1_first_start_with_no_peers_and_no_network(net: Lab, tmp_path: P
     home.ip("addr flush dev eth0")
     topic = new_topic()
     # The public bootstrap hosts, as in a fresh installation.
-    async with at(home, data_dir=str(tmp_path), config={"dht": {}}) as one:
+    unguarded = [*home.prefix, "env", "KUKURI_TEST_GUARD="]
+    async with node(prefix=unguarded, data_dir=str(tmp_path), config=OPEN | {"dht": {}}) as one:
         assert found(tmp_path, "identity*")
         assert one.info["online"] == "offline"
         assert (await one.join(topic))["state"] in ("joining", "isolated")

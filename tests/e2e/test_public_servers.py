@@ -23,7 +23,13 @@ async def test_the_guard_refuses_before_anything_is_sent() -> None:
             with pytest.raises(RpcError, match=TEST_GUARD):
                 await host.call("initialize", api_version=1, ephemeral=True)
             await host.initialize(config=QUIET)
-            for patch in ({"relay": None}, {"dns": None}):
+            for patch in (
+                {"relay": None},
+                {"dns": None},
+                {"dns": {"origins": None, "public_fallback": False}},
+                {"enable_dht": True, "dht": None},
+                {"enable_pkarr": True, "pkarr": None},
+            ):
                 with pytest.raises(RpcError, match=TEST_GUARD):
                     await host.call("config.set", patch=patch)
         assert space.datagrams() == []

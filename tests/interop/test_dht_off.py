@@ -54,7 +54,7 @@ async def datagrams(*, enable_dht: bool) -> list[Sent]:
     }
     nobody = SecretKey(secrets.token_bytes(32)).endpoint_id.hex()
     with captured() as space:
-        async with node(config=config, prefix=space.prefix) as host:
+        async with node(config=config, prefix=[*space.prefix, "env", "KUKURI_TEST_GUARD="]) as host:
             await host.call("topic.join", topic="a", rendezvous={"schemes": ["announce", "tracker"]})
             await host.call(
                 "topic.join", topic="b", rendezvous={"secret_b64": "c2VjcmV0"}, bootstrap=[nobody]

@@ -73,6 +73,8 @@ async function loopback() {
       KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES: bootstrap_nodes.join(","),
       KUKURI_SIDECAR_NET__BIND_V4: "127.0.0.1:0",
       KUKURI_SIDECAR_NET__BIND_V6: "null",
+      KUKURI_SIDECAR_DNS__ORIGINS: "",
+      KUKURI_SIDECAR_PKARR__RELAYS: "",
       KUKURI_SIDECAR_ENABLE_LOCAL: "false",
     }),
   );

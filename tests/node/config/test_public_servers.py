@@ -63,6 +63,10 @@ def test_only_our_own_relays_get_the_token() -> None:
         ({}, "relay.urls"),
         ({"net": LOOPBACK, "relay": {"urls": [RESPELLED]}}, "relay.urls"),
         ({"relay": {"urls": []}}, "dns.public_fallback"),
+        ({"relay": {"urls": []}, "enable_dns": False}, "dht.bootstrap_nodes"),
+        ({"net": LOOPBACK}, "pkarr.relays"),
+        ({"net": LOOPBACK, "enable_pkarr": False}, "dns.origins"),
+        ({"net": LOOPBACK, "enable_pkarr": False, "dns": {"origins": ["DNS.iroh.link"]}}, "dns.origins"),
     ],
 )
 def test_the_guard_is_on_in_tests_only(

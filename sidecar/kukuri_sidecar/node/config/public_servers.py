@@ -1,4 +1,4 @@
-"""Decides when a node uses the public relays and DNS resolvers."""
+"""Decides when a node uses public servers, and keeps tests from using them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,14 @@ import os
 from ipaddress import ip_address
 
 from kukuri_sidecar.errors import InvalidConfig
-from kukuri_sidecar.node.config.fields import PUBLIC_RELAYS, Config
+from kukuri_sidecar.node.config.fields import (
+    PUBLIC_BOOTSTRAP_NODES,
+    PUBLIC_RELAYS,
+    Config,
+    DnsConfig,
+    PkarrConfig,
+)
+from kukuri_sidecar.node.config.lower_layers import uses_dht
 from kukuri_sidecar.node.config.meaning import bind_address
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.relay_url import distinct_relays, is_among
@@ -43,7 +50,7 @@ def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
 
 
 def check_test_guard(config: Config) -> None:
-    """Keep tests off the internet: raise InvalidConfig if ``config`` uses public relays or DNS resolvers.
+    """Keep tests off the internet: raise InvalidConfig if ``config`` uses a default public server.
 
     Does nothing unless the environment variable named by ``TEST_GUARD`` is set.
     """
@@ -52,10 +59,29 @@ def check_test_guard(config: Config) -> None:
     for field, is_public, remedy in (
         ("relay.urls", any(is_among(url, PUBLIC_RELAYS) for url in home_relays(config)), "[]"),
         ("dns.public_fallback", bool(fallback_resolvers(config)), "false"),
+        ("dht.bootstrap_nodes", _uses_public_dht(config), "[]"),
+        ("pkarr.relays", _uses_public_pkarr(config), "[]"),
+        ("dns.origins", _uses_public_origin(config), "[]"),
     ):
         if is_public:
             message = f"{field}: {TEST_GUARD} forbids public servers; set the field to {remedy}"
             raise InvalidConfig(message, field=field, index=None)
+
+
+def _uses_public_dht(config: Config) -> bool:
+    is_listed = any(node in PUBLIC_BOOTSTRAP_NODES for node in config.dht.bootstrap_nodes)
+    # A DHT node that is bound to loopback ignores public bootstrap nodes.
+    return is_listed and uses_dht(config) and not _is_on_loopback(config)
+
+
+def _uses_public_pkarr(config: Config) -> bool:
+    return config.enable_pkarr and any(is_among(url, PkarrConfig().relays) for url in config.pkarr.relays)
+
+
+def _uses_public_origin(config: Config) -> bool:
+    is_listed = any(f"{origin.lower().rstrip('.')}." in DnsConfig().origins for origin in config.dns.origins)
+    # If a test sets ``dns.servers``, the queries go only to its own servers.
+    return is_listed and config.enable_dns and not config.dns.servers
 
 
 def _is_on_loopback(config: Config) -> bool:
