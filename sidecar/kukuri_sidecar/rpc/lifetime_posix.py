@@ -1,6 +1,7 @@
 """Detects shutdown triggers on Linux and macOS: signals, a hang-up of stdin, and the parent's death.
 
-PR_SET_PDEATHSIG is not used, because it fires when the parent's *thread* ends.
+PR_SET_PDEATHSIG is not used, because it fires when the thread that spawned us exits, even if the parent
+process lives on.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Any
 assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Windows
 
 PARENT_GONE = "parent gone"
-# A kqueue low-water mark larger than any pipe or socket buffer; macOS clamps it to the buffer size.
+# This kqueue low-water mark exceeds any pipe or socket buffer. macOS clamps it to the buffer size.
 ANY_PIPE_BYTES = 1 << 30
 PARENT_POLL_MS = 500  # Without a pidfd, we check at this interval whether the parent process is alive.
 
@@ -86,7 +87,7 @@ def _wait_by_kqueue(stdin_fd: int, parent_pid: int) -> bool:
     # With the huge low-water mark, this filter fires only when the pipe is full or closed (XNU, sys_pipe.c),
     # so ordinary input does not wake this thread. KQ_EV_CLEAR keeps a full pipe from firing continuously.
     hang_up = bsd.kevent(stdin_fd, bsd.KQ_FILTER_READ, once, bsd.KQ_NOTE_LOWAT, ANY_PIPE_BYTES)
-    with suppress(OSError):  # if kqueue cannot watch stdin, the normal reader still detects EOF
+    with suppress(OSError):  # if kqueue cannot watch stdin, the RPC reader still sees EOF
         queue.control([hang_up], 0)
     while True:
         for event in queue.control(None, 1):

@@ -17,13 +17,13 @@ PARENT_GONE = "parent gone"
 CONSOLE_EVENTS = {0: "Ctrl-C", 1: "Ctrl-Break", 2: "console closed", 5: "logged off", 6: "system shuts down"}
 # Event codes up to this value are key presses (Ctrl-C, Ctrl-Break). For higher codes, Windows kills the
 # process as soon as the handler returns, or after 5 s.
-LAST_OF_KEYS = 1
+LAST_KEY_EVENT = 1
 SYNCHRONIZE, QUERY_LIMITED_INFORMATION = 0x10_0000, 0x1000
 ERROR_INVALID_PARAMETER = 87  # OpenProcess fails with this code if the process does not exist
-# From ntifs.h: the query class for pipes, the index of the state field in its result, and the "closing"
-# state.
-FILE_PIPE_LOCAL_INFORMATION, NAMED_PIPE_STATE, FILE_PIPE_CLOSING_STATE = 24, 8, 4
-LOOK_S = 0.1  # interval at which the stdin pipe is polled for a hang-up
+FILE_PIPE_LOCAL_INFORMATION = 24  # This NtQueryInformationFile class describes a pipe (ntifs.h).
+NAMED_PIPE_STATE = 8  # NamedPipeState is the ninth 32-bit field of FILE_PIPE_LOCAL_INFORMATION.
+FILE_PIPE_CLOSING_STATE = 4  # A pipe enters this state when its other end is closed.
+STDIN_POLL_S = 0.1  # We check at this interval whether stdin has been closed.
 
 _Handler = ctypes.WINFUNCTYPE(wintypes.BOOL, wintypes.DWORD)
 _handlers: list[object] = []  # keeps the ctypes callbacks alive for as long as Windows may call them
@@ -40,8 +40,8 @@ def watch(
     # Windows calls this handler on a new thread, so it runs even if the main thread is blocked.
     def on_console(event: int) -> bool:
         on_end(CONSOLE_EVENTS.get(event, f"console event {event}"))
-        if event > LAST_OF_KEYS:
-            time.sleep(60)
+        if event > LAST_KEY_EVENT:
+            time.sleep(60)  # Returning would make Windows kill the process before it has shut down.
         return True
 
     def wait_for_parent() -> None:
@@ -67,14 +67,14 @@ def _outlives_parent(pid: int) -> bool:
         process = _winapi.OpenProcess(SYNCHRONIZE | QUERY_LIMITED_INFORMATION, False, pid)
     except OSError as exc:
         return exc.winerror == ERROR_INVALID_PARAMETER
-    # Wait only if the process is not younger than ours. A younger process has merely reused the pid of our
-    # parent, which must therefore have exited.
-    if _made_at(process) <= _made_at(_winapi.GetCurrentProcess()):
+    # A process that started after us cannot be our parent. In that case the parent has already exited, and
+    # Windows has reused its pid.
+    if _creation_time(process) <= _creation_time(_winapi.GetCurrentProcess()):
         _winapi.WaitForSingleObject(process, _winapi.INFINITE)
     return True
 
 
-def _made_at(process: int) -> int:
+def _creation_time(process: int) -> int:
     """Return when a process was created, in units of 100 ns."""
     times = (ctypes.c_uint64 * 4)()  # receives the creation, exit, kernel and user times
     at = [ctypes.byref(times, 8 * number) for number in range(4)]
@@ -85,14 +85,14 @@ def _made_at(process: int) -> int:
 def _hangs_up(fd: int) -> bool:
     """Block until the writer closes the pipe, then return True. Return False if ``fd`` is not a pipe.
 
-    This works even while input is unread. Windows blocks the query while another thread is waiting in a read,
-    so the loop does not poll while the host application is idle.
+    This works even if the pipe holds unread input. An idle pipe causes no polling, because Windows blocks
+    NtQueryInformationFile while another thread waits in a read.
     """
-    ask = ctypes.windll.ntdll.NtQueryInformationFile
+    query = ctypes.windll.ntdll.NtQueryInformationFile
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(fd))
-    status, answer = (ctypes.c_void_p * 2)(), (ctypes.c_uint32 * 10)()
-    while not ask(handle, status, answer, ctypes.sizeof(answer), FILE_PIPE_LOCAL_INFORMATION):
-        if answer[NAMED_PIPE_STATE] == FILE_PIPE_CLOSING_STATE:
+    status, info = (ctypes.c_void_p * 2)(), (ctypes.c_uint32 * 10)()
+    while not query(handle, status, info, ctypes.sizeof(info), FILE_PIPE_LOCAL_INFORMATION):
+        if info[NAMED_PIPE_STATE] == FILE_PIPE_CLOSING_STATE:
             return True
-        time.sleep(LOOK_S)
+        time.sleep(STDIN_POLL_S)
     return False

@@ -27,7 +27,7 @@ TEST_GUARD = "KUKURI_TEST_GUARD"
 
 
 def home_relays(config: Config) -> tuple[str, ...]:
-    """Return the configured URLs from which our home relay (where peers reach us) is chosen."""
+    """Return the candidate URLs for our home relay, the relay at which peers can reach us."""
     is_default = tuple(config.relay.urls) == PUBLIC_RELAYS
     if config.relay.mode == "disabled" or (is_default and _is_on_loopback(config)):
         return ()
@@ -41,7 +41,7 @@ def relay_token(config: Config, url: str) -> str | None:
 
 
 def fallback_resolvers(config: Config) -> tuple[SocketAddr, ...]:
-    """Return the public DNS resolvers to use when all system resolvers fail; empty if that is not allowed."""
+    """Return the public DNS resolvers to try after all system resolvers fail, if ``config`` allows any."""
     dns = config.dns
     is_wanted = dns.public_fallback and config.enable_dns and dns.origins and not dns.servers
     return (

@@ -43,9 +43,9 @@ UNKNOWN_DATAGRAMS_PER_S = 10_000
 # Version Negotiation replies have a low rate limit, because they may go to a spoofed address.
 VERSION_NEGOTIATIONS_PER_S = 10
 RESETS_PER_S = 10  # Stateless resets have a low rate limit, because they may go to a spoofed address.
-# Rate limit on checking whether a datagram is a stateless reset, because each check scans all connections.
+# Checking whether a datagram is a stateless reset scans all connections, so these checks are rate-limited.
 RESET_CHECKS_PER_S = 100
-REFUSALS_PER_S = 40  # CONNECTION_REFUSED replies have the same rate limit as handshakes have by default.
+REFUSALS_PER_S = 40  # This limit on CONNECTION_REFUSED replies equals the default handshake rate limit.
 MAX_PREFIXES = 512  # Size of the LRU table that holds one handshake rate limiter per IP prefix.
 
 Address = tuple[str, int]
@@ -73,7 +73,7 @@ class HandshakeAdmission:
         self._rng = rng
         self._counters = counters
         self._tokens = QuicRetryTokenHandler()
-        self._strangers = TokenBucket(UNKNOWN_DATAGRAMS_PER_S, UNKNOWN_DATAGRAMS_PER_S)
+        self._unknown_datagrams = TokenBucket(UNKNOWN_DATAGRAMS_PER_S, UNKNOWN_DATAGRAMS_PER_S)
         self._handshakes = TokenBucket(limits.handshakes_per_s, limits.handshake_burst)
         self._initials = TokenBucket(limits.retry_at_initials_per_s, limits.retry_at_initials_per_s)
         self._prefixes: OrderedDict[str, TokenBucket] = OrderedDict()
@@ -95,7 +95,7 @@ class HandshakeAdmission:
 
     def stranger(self, now: float) -> bool:
         """Apply the rate limit for datagrams that match no connection; return False if it is exceeded."""
-        return self._strangers.take(now)
+        return self._unknown_datagrams.take(now)
 
     def may_check_reset(self, now: float) -> bool:
         """Apply the rate limit for stateless reset checks; return False if it is exceeded."""
@@ -188,7 +188,7 @@ class HandshakeAdmission:
         return bucket
 
     def _decrypts(self, data: bytes, header: QuicHeader) -> bool:
-        """Return whether the Initial decrypts with the keys that its header implies.
+        """Return whether the Initial decrypts with the keys derived from its destination connection id.
 
         This check takes 60 us and avoids spending 700 us on creating a connection for an invalid packet.
         """
@@ -275,8 +275,8 @@ def is_loopback(host: str) -> bool:
 def prefix_of(host: str) -> str:
     """Return the IPv4 /24 or IPv6 /48 prefix of an address, as the key for per-network limits.
 
-    ``host`` must be in canonical form, as sockets report it. This runs for every inbound connection on each
-    Initial packet, so it avoids the slower ``ipaddress`` module.
+    ``host`` must be in canonical form, as sockets report it. The ``ipaddress`` module is too slow here,
+    because each Initial packet causes a call for every inbound connection.
     """
     if ":" not in host:
         return host.rpartition(".")[0]
