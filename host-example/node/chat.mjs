@@ -14,6 +14,7 @@ import { parseArgs, stripVTControlCharacters } from "node:util";
 import { RpcError, Sidecar } from "../../packages/node/client.mjs";
 
 const HELP = "/peers  who is connected    /ticket  your ticket, for a friend    /quit  leave";
+const UNSIGNED = "unsigned lines are not shown; `kukuri-sidecar chat` signs with --history";
 const COLOURS = [31, 32, 33, 34, 35, 36, 91, 92, 94, 95, 96];
 const coloured = process.stdout.isTTY && !process.env.NO_COLOR;
 
@@ -59,9 +60,9 @@ async function main() {
       ...(options.dht && { dht: { bootstrap_nodes: options.dht } }),
     },
   });
-  // Prefer `mode: "signed"` in an application. This chat must also hear the unsigned `kukuri-sidecar chat`.
-  const { topic_id } = await sidecar.call("topic.join", { topic: options.topic, bootstrap: options.tickets });
-  print(`${paint(1, options.topic)}  ${dim(`you are ${options.name}; ${HELP}`)}`);
+  const { topic, tickets } = options;
+  const { topic_id } = await sidecar.call("topic.join", { topic, mode: "signed", bootstrap: tickets });
+  print(`${paint(1, topic)}  ${dim(`you are ${options.name}; ${HELP}`)}`);
   await showTicket();
   void read(topic_id);
   for await (const event of events) show(event);
@@ -73,12 +74,15 @@ function show(event) {
   switch (event.type) {
     case "topic.message": {
       const { name, text } = decode(event.payload_b64);
-      const colour = COLOURS[parseInt(event.delivered_from.slice(0, 4), 16) % COLOURS.length];
-      print(
-        `${paint(name ? colourOf(name) : colour, plain(name || short(event.delivered_from)))}  ${plain(text)}`,
-      );
+      // Anybody can claim a name, so the colour comes from the key that signed the message.
+      const author = event.author ?? event.delivered_from;
+      const colour = COLOURS[parseInt(author.slice(0, 4), 16) % COLOURS.length];
+      print(`${paint(colour, plain(name || short(author)))}  ${plain(text)}`);
       break;
     }
+    case "topic.invalid":
+      if (event.reason === "unsigned") print(dim(UNSIGNED));
+      break;
     case "topic.neighbor_up":
       print(dim(`+ ${short(event.endpoint_id)} is connected to you`));
       break;
@@ -146,13 +150,6 @@ function decode(payload_b64) {
     // not ours
   }
   return { text };
-}
-
-/** @param {unknown} name */
-function colourOf(name) {
-  let sum = 0;
-  for (const character of String(name)) sum = (sum * 31 + (character.codePointAt(0) ?? 0)) % 65521;
-  return COLOURS[sum % COLOURS.length];
 }
 
 function readArguments() {

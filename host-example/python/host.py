@@ -54,16 +54,17 @@ def call(method: str, **params: object) -> dict[str, Any]:
 def show(event: dict[str, Any]) -> None:
     """Payloads are bytes in base64; the sidecar does not look into them."""
     if event["type"] == "topic.message":
-        print("<", base64.b64decode(event["payload_b64"]).decode(errors="replace"), flush=True)
+        text = base64.b64decode(event["payload_b64"]).decode(errors="replace")
+        print("<", event["author"][:10], text, flush=True)
     else:
-        print("*", event["type"], event.get("state") or event.get("endpoint_id"), flush=True)
+        detail = event.get("state") or event.get("endpoint_id") or event.get("reason")
+        print("*", event["type"], detail, flush=True)
 
 
 threading.Thread(target=read, daemon=True).start()
 call("events.subscribe", types=["topic.*"])  # first, so that no event is missed
 call("initialize", api_version=1, ephemeral=True)
-# Prefer mode="signed" in an application. This host must also hear the unsigned `kukuri-sidecar chat`.
-topic_id = call("topic.join", topic=topic, bootstrap=tickets)["topic_id"]
+topic_id = call("topic.join", topic=topic, mode="signed", bootstrap=tickets)["topic_id"]
 print("* ticket", call("node.ticket")["ticket"], flush=True)
 for line in sys.stdin:
     payload = base64.b64encode(line.rstrip("\n").encode()).decode()

@@ -143,16 +143,34 @@ test("text of others cannot steer the terminal", async (t) => {
   assert.ok(!victim.text.includes("\u001b"));
 });
 
+test("the chat hears the chat command if that signs, and otherwise says what to do", async (t) => {
+  const anna = chat(t, "both", "--local");
+  const [ticket] = await anna.until(/^endpoint\S+$/m);
+  const [program, ...args] = command;
+  for (const [flags, shown] of [
+    [[], /signs with --history/],
+    [["--history"], /^Bert {2}hello$/m],
+  ]) {
+    const bert = spawn(program, [...args, "chat", "both", "--name", "Bert", "--peer", ticket, ...flags], {
+      env: { ...loopbackEnv, KUKURI_SIDECAR_ENABLE_DHT: "false" },
+      stdio: ["pipe", "ignore", "inherit"],
+    });
+    t.after(() => bert.kill());
+    bert.stdin.write("hello\n");
+    await anna.until(shown);
+  }
+});
+
 test("the Python host and the chat understand each other", async (t) => {
   const host = new Example(t, python, file("../../python/host.py"), "mixed");
   const [, ticket] = await host.until(/^\* ticket (endpoint\S+)$/m);
   const friend = chat(t, "mixed", ticket, "--name", "friend", "--local");
-  await host.until(/^\* topic\.neighbor_up [0-9a-f]{64}$/m);
+  const [, author] = await host.until(/^\* topic\.neighbor_up ([0-9a-f]{10})[0-9a-f]{54}$/m);
   await friend.until(/is connected to you/);
   host.say("hello from Python");
   await friend.until(/hello from Python/);
   friend.say("hello from Node");
-  await host.until(/^< .*hello from Node/m);
+  await host.until(new RegExp(`^< ${author} .*hello from Node`, "m"));
   host.child.stdin.end();
   assert.equal(await host.exit, 0, host.text);
 });

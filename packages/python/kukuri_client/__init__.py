@@ -106,7 +106,7 @@ class Sidecar:
 
     @property
     def call(self) -> Call:
-        """Call a method, as in ``call("topic.join", topic="garden", timeout_s=5)``; return its result.
+        """Call a method, as in ``call("topic.list", limit=10, timeout_s=5)``; return its result.
 
         Raises RpcError, SidecarExit or, by default after 30 s, TimeoutError.
         """

@@ -52,7 +52,7 @@ application sends and `<--` what the sidecar sends:
 <-- {"jsonrpc":"2.0","id":1,"result":{"subscription":1}}
 --> {"jsonrpc":"2.0","id":2,"method":"initialize","params":{"api_version":1,"data_dir":"/var/lib/demo"}}
 <-- {"jsonrpc":"2.0","id":2,"result":{"endpoint_id":"03a107bf…1531b8", …}}
---> {"jsonrpc":"2.0","id":3,"method":"topic.join","params":{"topic":"demo"}}
+--> {"jsonrpc":"2.0","id":3,"method":"topic.join","params":{"topic":"demo","mode":"signed"}}
 ```
 
 Everybody who joins a topic of the same name is found automatically, on the local network and on the internet.
