@@ -9,6 +9,7 @@ import anyio
 from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
+from kukuri_sidecar.node.history.inbox import HistoryInbox
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
@@ -50,6 +51,7 @@ class History(Service):
         self._inherited: dict[TopicId, Archive] = {}
         self._unsaved: dict[TopicId, None] = {}
         self._has_changed = anyio.Event()
+        self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame)
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
 
     def adopt(self, predecessor: History) -> None:
@@ -131,6 +133,10 @@ class History(Service):
             history.receive(peer, None)
 
     def received(self, peer: EndpointId, body: bytes) -> None:
+        """Queue a history frame for decoding and verification."""
+        self._inbox.add(peer, body)
+
+    def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         """Decode a history frame and pass it to its topic; penalize the peer if it is invalid."""
         from kukuri_sidecar.wire.history import decode_history
 
@@ -148,6 +154,7 @@ class History(Service):
             "history_messages": (max(map(len, archives), default=0), MAX_MESSAGES),
             "history_bytes": (max((one.size_bytes for one in archives), default=0), MAX_BYTES),
             "history_tombstones": (max((len(one.tombstones) for one in archives), default=0), MAX_TOMBSTONES),
+            **self._inbox.fill(),
         }
 
     def observable(self) -> Sequence[str]:

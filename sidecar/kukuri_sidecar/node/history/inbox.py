@@ -1,0 +1,75 @@
+"""Queues received history frames, so that a burst of signature checks cannot block the event loop."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import anyio
+
+from kukuri_sidecar.node.timer_queue import TimerQueue
+from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.wire.ids import EndpointId
+
+MAX_INBOX_FRAMES = 1_024  # An honest peer needs ten seconds to send this many history frames.
+MAX_INBOX_BYTES = 512 * 1024  # A peer's queue has room for 1,000 messages of 400 bytes.
+PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.
+
+
+@dataclass(slots=True)
+class _PeerFrames:
+    bodies: deque[bytes] = field(default_factory=deque)
+    size_bytes: int = 0
+    has_overflowed: bool = False
+
+
+class HistoryInbox:
+    """Passes at most one frame per event loop iteration to ``handle``. Peers take turns.
+
+    After a peer's queue overflows, its new frames are dropped until the queue is empty. The history exchange
+    with that peer then restarts, which fetches the dropped messages again.
+    """
+
+    def __init__(
+        self, timer_queue: TimerQueue, topics: Topics, handle: Callable[[EndpointId, bytes], None]
+    ) -> None:
+        self._timer_queue = timer_queue
+        self._topics = topics
+        self._handle = handle
+        self._queues: dict[EndpointId, _PeerFrames] = {}
+        self._next_at = 0.0
+
+    def add(self, peer: EndpointId, body: bytes) -> None:
+        """Queue a frame, unless the peer's queue has overflowed."""
+        if not self._queues:
+            self._timer_queue.set(self, self._next_at, self._handle_next)
+        queue = self._queues.setdefault(peer, _PeerFrames())
+        if len(queue.bodies) == MAX_INBOX_FRAMES or queue.size_bytes + len(body) > MAX_INBOX_BYTES:
+            queue.has_overflowed = True
+        if not queue.has_overflowed:
+            queue.bodies.append(body)
+            queue.size_bytes += len(body)
+
+    def fill(self) -> dict[str, tuple[int, int]]:
+        """Return (used, maximum) for each limit, measured on the fullest queue."""
+        queues = self._queues.values()
+        return {
+            "history_inbox_frames": (max((len(one.bodies) for one in queues), default=0), MAX_INBOX_FRAMES),
+            "history_inbox_bytes": (max((one.size_bytes for one in queues), default=0), MAX_INBOX_BYTES),
+        }
+
+    def _handle_next(self, now: float) -> None:
+        peer = next(iter(self._queues))
+        queue = self._queues.pop(peer)
+        body = queue.bodies.popleft()
+        queue.size_bytes -= len(body)
+        self._handle(peer, body)
+        # The remaining frames are discarded if the peer is no longer a neighbour in any topic.
+        if queue.bodies and self._topics.topics_of(peer):
+            self._queues[peer] = queue
+        elif queue.has_overflowed:
+            self._topics.restart_history(peer)
+        self._next_at = anyio.current_time() + PAUSE_S
+        if self._queues:
+            self._timer_queue.set(self, self._next_at, self._handle_next)
