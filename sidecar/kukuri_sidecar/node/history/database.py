@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class HistoryDatabase:
-    """Mirrors the rows of an ``Archive``. Failures are logged, not raised: the history lives on in memory."""
+    """Saves an ``Archive`` to disk. Errors are only logged, because the archive still works in memory."""
 
     def __init__(self, profile: Profile, name: str) -> None:
         self._profile = profile

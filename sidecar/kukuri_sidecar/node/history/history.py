@@ -31,7 +31,7 @@ RETRY_S = 5.0  # A failed write is tried again after this long.
 
 
 class History(Service):
-    """The histories of all topics. It must stop after ``Topics``, so that it saves the last message too."""
+    """Manages every topic's history. Stop it after ``Topics``, so that the final messages are saved."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class History(Service):
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
 
     def adopt(self, predecessor: History) -> None:
-        """Inherit the previous service's messages after an identity rotation, as they may not be on disk."""
+        """Take over the in-memory messages when the node restarts with a new identity."""
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -111,7 +111,7 @@ class History(Service):
         if history := self._open.pop(topic_id, None):
             history.close()
             self._databases.pop(topic_id, None)
-        # A signed topic may have a file from an earlier run, even if it has no history in this one.
+        # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and is_signed:
             name = _file_name(topic_id)
             async with self._lock:
@@ -148,7 +148,7 @@ class History(Service):
             self._reputation.report(peer, Fault.FALSE_HISTORY)
 
     def fill(self) -> Fill:
-        """Return limit name -> (usage of the topic that uses the most, highest limit that a host can set)."""
+        """Return (used, maximum) for each limit, measured on the fullest topic or peer queue."""
         archives = [history.archive for history in self._open.values()]
         return {
             "history_messages": (max(map(len, archives), default=0), MAX_MESSAGES),

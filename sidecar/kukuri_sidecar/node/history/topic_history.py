@@ -23,7 +23,7 @@ EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval
 
 
 class TopicHistory:
-    """The ``Recorder`` of a topic. It calls ``changed`` whenever the archive has to be saved."""
+    """Stores a topic's messages and syncs them with neighbours. Calls ``changed`` when a save is needed."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class TopicHistory:
 
     @property
     def limits(self) -> HistoryLimits:
-        """The application's limits for this topic."""
+        """The limits on the age, number and size of stored messages."""
         return self.archive.limits
 
     def close(self) -> None:
@@ -52,7 +52,7 @@ class TopicHistory:
         self._context.timer_queue.cancel(self)
 
     def trim(self) -> None:
-        """Evict the messages that exceed the limits by now."""
+        """Evict the messages that are too old or exceed the count or size limit."""
         count = len(self.archive)
         self.archive.trim(self._context.wall_ms())
         if len(self.archive) != count:
@@ -77,7 +77,10 @@ class TopicHistory:
         self._wake()
 
     def receive(self, peer: EndpointId, message: HistoryRequest | HistoryPage | None) -> None:
-        """Handle a history request, page or offer (passed as None). Raises DecodeError for a bad page."""
+        """Handle a neighbour's history message. Raises DecodeError for an invalid page.
+
+        ``message`` is None if the neighbour only announces that it has history.
+        """
         if not self._topics.knows(self._topic_id, peer):
             return
         now = anyio.current_time()

@@ -10,7 +10,7 @@ from kukuri_sidecar.proto.allowance import Allowance
 
 
 class Bandwidth:
-    """The upload and the download cap. Without caps nothing is counted and every call is cheap."""
+    """Enforces the node's upload and download caps. Traffic is counted only while a cap is set."""
 
     def __init__(self, config: BandwidthConfig, carried: Callable[[], tuple[int, int]]) -> None:
         """``carried`` returns the node's total (bytes sent, bytes received), including non-gossip traffic."""

@@ -1,4 +1,4 @@
-"""Delivery of received messages to the host: validated first, and in signed topics ordered per author."""
+"""Validates received messages and delivers them to the host. Signed topics keep each author's order."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Deliveries:
         return {**self._order.fill(), **self._envelopes.fill()}
 
     def accept(self, topic_id: TopicId, sender: EndpointId, content: bytes, now: float) -> bool:
-        """Return whether the core may deliver and forward the message."""
+        """Validate a received message; return True if gossip may deliver and forward it."""
         topic = self._topics.get(topic_id)
         if topic is None:
             return False
@@ -90,7 +90,7 @@ class Deliveries:
                 first_ms, last_ms = topic.unrecorded_ms or (time_ms, time_ms)
                 topic.unrecorded_ms = (min(first_ms, time_ms), max(last_ms, time_ms))
             elif not topic.recorder.record(message.content):
-                return  # The message has already come as history, or before a restart.
+                return  # The history already holds this message, so it is a duplicate.
         topic.messages_in += 1
         if topic.latest is not None:
             topic.latest.append(tracker_message_hash(message.content))
@@ -116,7 +116,10 @@ class Deliveries:
             self._tell(event)
 
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
-        """Deliver a verified history message, unless gossip delivered it while history was off."""
+        """Deliver a verified message that was fetched from a neighbour's history.
+
+        Messages that the host received live before it enabled history are skipped.
+        """
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)
         if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):
@@ -138,7 +141,7 @@ class Deliveries:
             author_time_ms=envelope.ts_ms,
         )
         self._tell(event)
-        # Release live messages that were buffered waiting for this sequence number or an earlier one.
+        # This message may fill a sequence gap, so deliver the live messages that the gap was blocking.
         self._emit_joined(self._order.skip((event.topic_id, event.author, envelope.session), envelope.seq))
 
     def _tell(self, message: TopicMessageEvent) -> None:

@@ -19,10 +19,10 @@ MAX_AGE_MS = 120_000  # Messages older than this are rejected, as they may be re
 MAX_AHEAD_MS = 30_000  # A timestamp may be this far in the future, to tolerate clock skew.
 AUTHOR_PER_S = 50.0  # We accept this many messages per second from each author.
 AUTHOR_BURST = 200.0
-# Our own burst is half of what receivers accept, because delayed messages may arrive together.
+# We send bursts of half the size that receivers accept, because network delay can merge two bursts.
 OWN_BURST = 100.0
-# A signed message may be queued for this long, which leaves 30 s of ``MAX_AGE_MS`` for delivery and clock
-# skew.
+# A signed message waits in the send queue for at most this long. Receivers accept it for another 30 s, which
+# allows for transit time and clock skew.
 MAX_WAIT_S = 90.0
 MAX_AUTHORS = 10_000  # Rate limits are tracked for this many authors; the least recently seen is evicted.
 
@@ -48,7 +48,7 @@ class Flaw(StrEnum):
 
 
 class OpenedEnvelope(Struct, frozen=True):
-    """An accepted message: the payload and its verified author, None if it is unsigned."""
+    """A validated message. ``author`` is the verified signer, or None if the message is unsigned."""
 
     payload: bytes
     author: EndpointId | None = None
@@ -91,10 +91,10 @@ class Envelopes:
         return seal(self._secret, topic_id, payload, ts_ms=self._wall_ms(), session=session, seq=seq)
 
     def open(self, topic_id: TopicId, mode: Mode, content: bytes, now: float) -> OpenedEnvelope | Flaw:
-        """Validate a message, cheap checks first; only valid envelopes are recorded against replays.
+        """Validate a received message and return its payload, or the reason for rejecting it.
 
-        In ``auto`` mode an invalid envelope is rejected as well: delivering it as plain bytes would let
-        anyone imitate an envelope.
+        Cheap checks run first, and only valid envelopes enter the replay window. Mode ``auto`` also rejects
+        an invalid envelope, because the host could mistake its bytes for a signed message.
         """
         if mode is Mode.RAW:
             return OpenedEnvelope(content)
@@ -114,7 +114,7 @@ class Envelopes:
         )
 
     def may_have_opened(self, topic_id: TopicId, envelope: Envelope) -> bool:
-        """Return whether ``open`` has accepted this message, or the message is too old for us to tell."""
+        """Return True if the replay window contains this sequence number or has already moved past it."""
         return not self._windows.is_fresh((topic_id, envelope.author, envelope.session), envelope.seq)
 
     def _flaw(

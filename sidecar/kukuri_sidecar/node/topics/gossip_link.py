@@ -30,7 +30,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # Payloads are dropped while a connection has more than this many bytes queued or unacknowledged.
 MAX_BACKLOG_BYTES = 512 * 1024
-# Limit on received frames buffered while a peer exceeds its rate; sized to cover the flow control window.
+# We buffer up to this many frames from a rate-limited peer, enough for a full flow control window.
 MAX_EARLY_FRAMES = 16_384
 BAD_FRAME_CODE = 1
 # iroh-gossip closes connections with this reason phrase and error code 0.
@@ -63,20 +63,20 @@ class LinkOwner(Protocol):
         """Cancel the ``return_credit`` call that ``hold_credit`` scheduled."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Handle payloads that we were to forward but dropped from the link's send queue."""
+        """Handle forwarded payloads that were dropped from the link's send queue."""
 
     def await_turn(self, link: GossipLink) -> None:
         """Call ``link.release`` when the upload cap allows the link to send."""
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Handle the end of the peer's last stream.
+        """Called when the peer has ended its last stream.
 
-        ``is_polite`` is True if the peer sent a Disconnect first. If not, an iroh-gossip peer may be unable
-        to send any more, because an oversize message terminates its send loop.
+        ``is_polite`` is True if the peer sent a Disconnect first. Otherwise the peer may be unable to send:
+        iroh-gossip's send loop exits when it meets an oversize message.
         """
 
     def link_progressed(self, link: GossipLink) -> None:
-        """React to the peer acknowledging stream data, which may have shrunk the link's send backlog."""
+        """Called when the peer acknowledges stream data, so the link's send backlog may have shrunk."""
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
         """Handle the end of the connection; called exactly once."""
@@ -153,8 +153,8 @@ class GossipLink:
         self.held = HeldPayloads(bandwidth.counters)
         self._bandwidth = bandwidth
         self._window = SendWindow()
-        # The send window times one write at a time until it is acknowledged. This is that write's (stream id,
-        # end offset).
+        # The (stream id, end offset) of the write whose acknowledgement delay is being measured. The send
+        # window adapts to that delay.
         self._watched: tuple[int, int] | None = None
         self._readers: dict[int, FrameReader] = {}
         # Ids of the streams on which the peer sent a Disconnect.
@@ -164,9 +164,9 @@ class GossipLink:
         # Each entry is (stream id, offset, receipt): the receipt is notified once the stream is acknowledged
         # up to the offset.
         self._unacked: list[tuple[int, int, Receipt]] = []
-        # ``_write`` raises this limit by the largest message size of the topics on this link.
+        # The limit on unacknowledged bytes. ``_write`` adds room for one message of the maximum size.
         self._max_backlog_bytes = MAX_BACKLOG_BYTES
-        # The connection's unacknowledged bytes, sampled when the first frame after a flush is queued.
+        # The number of bytes that were unacknowledged when the current batch of frames began.
         self._backlog_bytes = 0
         self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
         # Bytes that may still be written before payloads have to wait in ``held``.
@@ -303,7 +303,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Move our own waiting payloads of a topic into the next write, before its stream ends."""
+        """Add the queued payloads that we published in this topic to the last write on its stream."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
@@ -383,7 +383,7 @@ class GossipLink:
         stream_id, topic_id, bodies, size, end = portion
         cap_s = self._bandwidth.down_wait_s(now)
         wait_s = self.intake.take(now, stream_id, len(bodies), size, cap_s)
-        # The peer counts as too fast only if its own rate limit, not our download cap, causes the wait.
+        # Do not blame the peer for a wait that our own download cap causes.
         self.is_too_fast = wait_s > cap_s
         if wait_s:
             self._owner.hold_credit(self, wait_s)
@@ -428,7 +428,7 @@ class GossipLink:
         self._ended(stream_id)
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Forget the stream, which the peer no longer reads; the topic's next message opens another one."""
+        """Handle STOP_SENDING by dropping the stream. The topic's next message opens a new stream."""
         if self._watched is not None and self._watched[0] == stream_id:
             self._watched = None
             self._window.forget()
@@ -441,8 +441,8 @@ class GossipLink:
         """On a QUIC acknowledgement, update the send window and receipts, then send waiting payloads."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # QUIC may no longer track a stream that ended long ago. So while the window is closed, an empty
-            # backlog also counts as an acknowledgement.
+            # QUIC forgets finished streams, so ``acked`` may never reach ``offset``. To avoid a stall, a
+            # closed send window also reopens when the connection has no unacknowledged data.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)

@@ -33,7 +33,7 @@ class HeldPayload(Struct, frozen=True):
 
 @dataclass(slots=True)
 class HeldCounters:
-    """Payloads that had to wait, and how many of them were dropped in the end."""
+    """Counts the payloads that were delayed or dropped for lack of bandwidth."""
 
     delayed: int = 0
     shed: int = 0
@@ -43,13 +43,13 @@ _Queues = dict[TopicId, deque[HeldPayload]]
 
 
 class HeldPayloads:
-    """Waiting payloads of one link, in order within each topic. The owner bounds ``size``, in bytes."""
+    """One FIFO of unsent payloads per topic. The caller must limit ``size``, the total in bytes."""
 
     __slots__ = ("_counters", "_own", "_passing", "dropped", "size")
 
     def __init__(self, counters: HeldCounters) -> None:
         self.size = 0
-        # Dropped payloads collect here until the link takes them, so that IHaves can be sent instead.
+        # The link drains this list and announces each dropped payload with an IHave.
         self.dropped: list[HeldPayload] = []
         self._counters = counters
         self._own: _Queues = {}

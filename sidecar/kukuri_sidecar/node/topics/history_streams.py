@@ -1,4 +1,4 @@
-"""Carries history on a stream of its own in each gossip connection, paced so that live messages go first."""
+"""Sends and receives past messages on a separate QUIC stream. Sending is paced to favour live messages."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ class HistoryListener(Protocol):
     """Receives what peers send about history. Called on the event loop."""
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Handle a peer's offer of a topic's history."""
+        """Handle a peer's announcement that it can supply the topic's past messages."""
 
     def received(self, peer: EndpointId, body: bytes) -> None:
         """Handle a frame of a peer's history stream."""
 
 
 class HistoryStreams:
-    """Sends offers and history frames. ``listener`` is None until a topic has history."""
+    """Sends and receives history frames. ``listener`` stays None until some topic enables history."""
 
     def __init__(self, links: Links, bandwidth: Bandwidth, may_offer: Callable[[EndpointId], bool]) -> None:
         self.listener: HistoryListener | None = None
@@ -45,7 +45,7 @@ class HistoryStreams:
         self._rates: WeakKeyDictionary[GossipLink, TokenBucket] = WeakKeyDictionary()
 
     def take_turn(self, peer: EndpointId) -> bool:
-        """Return whether one frame may be sent to the peer now, and count it if so."""
+        """Return True and take a rate limit token if a history frame may be sent to the peer now."""
         link, now = self._links.get(peer), anyio.current_time()
         if link is None or link.held.size or link.connection.backlog() >= BUSY_BYTES:
             return False

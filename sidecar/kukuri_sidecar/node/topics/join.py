@@ -22,8 +22,8 @@ CANDIDATES_PER_ATTEMPT = 4
 ATTEMPT_TIMEOUT_S = 5.0
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 64.0
-# Rate limit on the immediate attempts that follow a new candidate or the loss of the last neighbour, because
-# remote peers can trigger both.
+# Finding a candidate or losing the last neighbour triggers an immediate join attempt. Remote peers can cause
+# both events, so these attempts are rate-limited.
 HURRY_PER_S = 1.0
 # Burst size of the rate limit on immediate join attempts.
 HURRY_BURST = 4.0
@@ -48,7 +48,7 @@ class JoinSupervisor:
         self._named: OrderedSet[EndpointId] = OrderedSet()
         # Newly added candidates, which get a Join without waiting for the next scheduled attempt.
         self._news: OrderedSet[EndpointId] = OrderedSet()
-        # Candidates that were sent a Join in the current attempt and whose dial has not failed.
+        # The candidates that may still answer the Join of the current attempt.
         self._asked: OrderedSet[EndpointId] = OrderedSet()
         self._failures = 0
         self._is_trying = False
@@ -57,13 +57,13 @@ class JoinSupervisor:
         self._news_at = inf
         self._hurry = TokenBucket(HURRY_PER_S, HURRY_BURST)
         self.neighbors: OrderedSet[EndpointId] = OrderedSet()
-        # Counts scheduled attempts (even with no candidate) and immediate attempts for new candidates.
+        # The number of join attempts so far, including those that had no candidate to contact.
         self.attempts = 0
         self.state = TopicState.JOINING
 
     @property
     def candidates(self) -> tuple[EndpointId, ...]:
-        """All candidates, the longest known first."""
+        """The peers to which a Join may be sent, oldest first."""
         return tuple(self._candidates)
 
     @property
@@ -77,10 +77,11 @@ class JoinSupervisor:
         return None if self.neighbors or self._is_trying else self.deadline
 
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
-        """Add candidates and return the new ones; a topic without neighbours sends them a Join at once.
+        """Add join candidates and return those that are new.
 
-        With ``by_host`` (supplied by the host application), known candidates get a Join too. They are evicted
-        after discovered candidates, so that remote peers cannot displace them.
+        If the topic has no neighbour, new candidates get a Join at once. ``by_host`` marks peers that the
+        application supplied. These get a Join even if they are not new, and they are evicted after discovered
+        peers.
         """
         had_none = not self._candidates
         fresh = []
@@ -105,7 +106,7 @@ class JoinSupervisor:
         return [candidate for candidate in fresh if candidate in self._candidates]
 
     def neighbor_up(self, peer: EndpointId) -> None:
-        """Record a neighbour; it stays a candidate for when the topic is isolated again."""
+        """Record a new neighbour, and keep it as a candidate in case we need to rejoin."""
         self.neighbors.add(peer)
         # Re-insert the peer at the end, because eviction starts with the oldest candidate.
         self._candidates.discard(peer)
@@ -140,13 +141,13 @@ class JoinSupervisor:
                 self._until = now
 
     def dismiss(self, peer: EndpointId) -> None:
-        """Forget a candidate that ignored a speculative Join, unless the host application supplied it."""
+        """Remove a candidate that did not answer our Join. The application's bootstrap peers are kept."""
         if peer not in self.neighbors and peer not in self._named:
             for group in (self._candidates, self._news, self._asked):
                 group.discard(peer)
 
     def on_deadline(self, now: float) -> list[EndpointId]:
-        """Return the candidates to send a Join to; empty when an attempt just failed or none is known."""
+        """Advance the schedule and return the candidates that should get a Join now, if any."""
         if now < self.deadline:
             return []
         is_due = now >= self._until
@@ -167,7 +168,7 @@ class JoinSupervisor:
         return chosen
 
     def _take_news(self, now: float) -> list[EndpointId]:
-        """Pick new candidates for an immediate Join, host-supplied first; the rest await a later attempt."""
+        """Pick a few newly added candidates for an immediate Join, preferring bootstrap peers."""
         self._hurry.take(now)
         named = [candidate for candidate in self._news if candidate in self._named]
         others = [candidate for candidate in self._news if candidate not in self._named]

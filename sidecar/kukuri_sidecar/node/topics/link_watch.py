@@ -18,10 +18,10 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
-ANSWER_S = 5.0  # Timeout of a probe; with SILENCE_S it adds up to the 15 s of the QUIC dead-peer timeout.
+ANSWER_S = 5.0  # The probe timeout. SILENCE_S plus this equals our 15 s QUIC dead-peer timeout.
 # After closing a connection we wait this long to rejoin, so that the peer sees the close first.
 AGAIN_S = 0.5
-SLOW_TIMEOUT_S = 30.0  # a peer that reads nothing for so long is disconnected
+SLOW_TIMEOUT_S = 30.0  # A peer is disconnected if our send backlog to it stays full for this long.
 
 
 class Neighborhood(Protocol):
@@ -55,7 +55,7 @@ class LinkWatch:
         def judge(now: float) -> None:
             is_outdated = self._links.is_outdated(link)
             if is_outdated and now < link.heard_at + MUTE_TIMEOUT_S:
-                self.quiet(link)  # data is still arriving
+                self.quiet(link)  # The old connection is still receiving data, so check again later.
                 return
             if link.has_incoming and not is_outdated:
                 return

@@ -49,12 +49,12 @@ class Links:
         return link in self._spares.get(link.peer, ())
 
     def is_outdated(self, link: GossipLink) -> bool:
-        """Return whether the link is receive-only and the peer, too, has moved on to a newer connection."""
+        """Return True if both sides now send on a newer connection than this link's."""
         written = self._written.get(link.peer)
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Add a link; return the link that becomes receive-only as a result, which may be the new link."""
+        """Add a link. If the peer already has one, make one of the two receive-only and return it."""
         older = self._written.get(link.peer)
         if older is None:
             self._written[link.peer] = link
@@ -65,7 +65,10 @@ class Links:
         return loser
 
     def remove(self, link: GossipLink) -> bool:
-        """Remove a link and return whether we were sending on it; if so, the newest open spare takes over."""
+        """Remove a link and return True if we were sending on it.
+
+        In that case, sending moves to the peer's newest open link.
+        """
         spares = self._spares.get(link.peer, [])
         if link in spares:
             spares.remove(link)

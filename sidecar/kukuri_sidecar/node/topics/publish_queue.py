@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 MAX_QUEUED_MESSAGES = 64  # This many messages may wait in each topic that has no neighbour.
 MAX_OPEN_RECEIPTS = 1024  # Limit on published messages that await acknowledgement, over all topics.
-# We wait for acknowledgements as long as a payload stays cached, because neighbours can fetch it until then.
+# The acknowledgement timeout equals the lifetime of the gossip cache, from which neighbours fetch payloads.
 RECEIPT_TIMEOUT_S = 30.0
 # A message is ``acked`` once this many neighbours acknowledge it, or all recipients if there are fewer.
 CONFIRM_NEIGHBORS = 2
@@ -29,14 +29,14 @@ class PeerClocks(Protocol):
     """The wall clocks of connected peers."""
 
     def refresh(self, peer: EndpointId) -> None:
-        """Ask the peer for its clock again."""
+        """Request the peer's current wall-clock time."""
 
     def clock_ms(self, peer: EndpointId) -> int | None:
         """Return the Unix time that the peer's clock shows now; None if it is unknown."""
 
 
 def signed_at_ms(mode: Mode, content: bytes) -> int | None:
-    """Return the timestamp that receivers of a message compare with their clock; None if there is none."""
+    """Return the timestamp of a signed message, or None if receivers treat the message as unsigned."""
     try:
         envelope = None if mode is Mode.RAW else parse_envelope(content)
     except DecodeError:
@@ -48,8 +48,8 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
 class Receipt:
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
-    A neighbour counts in ``refused_by`` instead of ``acked_by`` if, by its clock, the message's timestamp
-    ``signed_ms`` is too old or too far in the future.
+    A neighbour rejects a message whose timestamp ``signed_ms`` is too far from its own clock. Such a
+    neighbour counts in ``refused_by`` instead of ``acked_by``.
     """
 
     on_change: Callable[[Receipt], None]
@@ -116,7 +116,7 @@ class Queue:
             )
 
     def add(self, message: QueuedMessage) -> None:
-        """Add a message. Raises LimitReached as ``require_room`` does."""
+        """Append a message. Raises LimitReached if the queue is full."""
         self.require_room()
         self._messages.append(message)
         self._arm()
@@ -206,7 +206,7 @@ class Receipts:
         return receipt
 
     def of(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return the receipts of a message that is about to be sent to a neighbour."""
+        """Return the receipts that track this message's acknowledgements."""
         return self._by_message.get((topic_id, message_id), ())
 
     def _on_ack(self, receipt: Receipt) -> None:

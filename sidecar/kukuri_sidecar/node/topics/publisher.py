@@ -103,7 +103,8 @@ class Publisher:
                     f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
                 )
         self._check_rate(is_signed or is_repeat, now)
-        # Nothing may fail from here on: receivers would see a gap if a sequence number was not sent.
+        # All checks must come before signing. Signing uses up a sequence number, so a later failure would
+        # leave a gap.
         content = payload
         # A duplicate payload is signed to give it a new message id. If it must be queued, ``send_queue``
         # signs it later, so that its timestamp does not expire in the queue.
@@ -174,7 +175,7 @@ class Publisher:
 
 
 def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
-    """Return advice for the error message if a duplicate payload cannot be signed, otherwise None."""
+    """Return None if a duplicate payload can be signed. Otherwise return advice for the error message."""
     if topic.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"
     if len(payload) > topic.max_signed_bytes:

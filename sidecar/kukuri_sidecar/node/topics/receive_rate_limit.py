@@ -7,7 +7,7 @@ import math
 from kukuri_sidecar.proto.buckets import TokenBucket
 
 SLACK = 1.25  # Headroom on the message rate, so that a peer publishing at the default limit is never slowed.
-PORTION = 0.1  # Frames are processed in batches of this fraction of the per-second message limit.
+PORTION = 0.1  # One batch of received frames holds at most this fraction of a second's allowance.
 PORTION_S = 1.0  # During a long wait, withheld flow control credit is returned in steps at this interval.
 
 

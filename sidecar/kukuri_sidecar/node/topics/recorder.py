@@ -16,7 +16,7 @@ class Recorder(Protocol):
 
     @property
     def limits(self) -> HistoryLimits:
-        """The application's limits, which are saved with the topic."""
+        """The limits on the age, number and size of stored messages."""
 
     def record(self, content: bytes) -> bool:
         """Store a verified message that was just published or received; return False for a duplicate."""

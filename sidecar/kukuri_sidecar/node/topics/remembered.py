@@ -23,8 +23,8 @@ class RememberedPlan(Struct, frozen=True):
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    # A third scheme is stored separately, because older versions discard all saved topics if a ``schemes``
-    # list has three entries.
+    # Older versions reject the saved topics if ``schemes`` has more than two entries, so a third rendezvous
+    # scheme goes into this field.
     third_scheme: Scheme | None = None
 
     def __repr__(self) -> str:

@@ -86,13 +86,13 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 # Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
 FINISH_TIMEOUT_S = 5.0
-# A peer counts as flooding above this multiple of its rate limit. The value must be below 1.25, the multiple
-# at which throttling caps the peer.
+# A peer is flooding if it sends more than this multiple of its rate limit. Throttling holds every peer to
+# 1.25 times the limit, so a higher threshold would never trigger.
 FLOOD = 1.1
 # Flooding is measured over intervals of this length. It is just under a second because a throttled peer gets
 # flow control credit once a second.
 HASTE_S = 0.9
-# Further peers listed in a membership message are ignored; iroh-gossip lists 8 in a Shuffle.
+# We read at most this many peers from a membership message. iroh-gossip lists 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
 
 
@@ -141,7 +141,7 @@ class SwarmCounters:
 
 
 class Swarm:
-    """Connects the gossip core with its links. Not re-entrant: events caused by an effect are queued."""
+    """Connects the gossip state machine to QUIC. Events raised while it runs are queued, not nested."""
 
     def __init__(
         self,
@@ -195,7 +195,7 @@ class Swarm:
         self._pump()
 
     def apply_reputation(self, reputation: Reputation) -> None:
-        """Keep pinned peers as neighbours if possible, and refused peers out of every topic."""
+        """Tell gossip which peers to prefer as neighbours and which peers to reject."""
         refused, until = reputation.refused()
         self.handle(SetPinned(reputation.opinions.pinned))
         self.handle(SetBlocked(refused))
@@ -264,7 +264,7 @@ class Swarm:
 
     @property
     def backlog_bytes(self) -> int:
-        """Bytes for peers that are not yet acknowledged, waiting payloads included."""
+        """The total of queued and unacknowledged bytes over all peers."""
         return sum(link.connection.backlog() + link.held.size for link in self._links.written)
 
     async def wait_acknowledged(self) -> None:
@@ -276,7 +276,7 @@ class Swarm:
     # --- connections -----------------------------------------------------------------------------------
 
     def user_for(self, connection: Connection) -> GossipLink:
-        """Return the link that uses a new connection."""
+        """Create and return the gossip link for a new connection."""
         now = anyio.current_time()
         intake = ReceiveRateLimit(self._limits.messages_per_s_per_peer, self._limits.bytes_per_s_per_peer)
         link = GossipLink(connection, self, self._max_message_bytes, intake, self._bandwidth)
@@ -286,7 +286,7 @@ class Swarm:
             spare.finish()
             self._watch.quiet(spare)
         for item in self._waiting.take(connection.peer):
-            # Frames wait only while a peer has no link, so this new link must be the one to send on.
+            # These frames were queued during the dial. The peer has no other link, so send them here.
             self._queue(link, item)
         self._flush(now)
         self._watch.probe_when_silent(link.peer, now)
@@ -334,7 +334,8 @@ class Swarm:
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
-        # The offer is handled last, because the frames before it may make the peer a neighbour.
+        # Only neighbours may offer history. Handle the offer last, because an earlier frame in this batch may
+        # have made the peer a neighbour.
         if offers_history and self.history.listener and self._announces:
             self.history.listener.offered(link.peer, topic_id)
 
@@ -349,7 +350,7 @@ class Swarm:
     def _blame_for_haste(self, link: GossipLink, frames: int) -> None:
         """Penalize the peer about once a second while it floods us; forwarded payloads do not count."""
         now, haste = anyio.current_time(), link.haste
-        if now >= haste.since + 2 * HASTE_S:  # the peer was within its rate meanwhile
+        if now >= haste.since + 2 * HASTE_S:  # The last burst is over, so start a new count.
             haste = link.haste = Haste(now)
         haste.frames += frames - sum(
             isinstance(event, Received) and isinstance(event.message, Gossip) and bool(event.message.round)
@@ -379,7 +380,7 @@ class Swarm:
         self._pump()
 
     def await_turn(self, link: GossipLink) -> None:
-        """Let the link send in its turn as soon as the upload cap allows."""
+        """Queue a link that the upload cap blocks. Queued links send in round-robin order."""
         self._turns.wait(link)
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
@@ -403,7 +404,7 @@ class Swarm:
                 self.handle(JoinTopic(topic_id, (peer,)))
 
     def link_progressed(self, link: GossipLink) -> None:
-        """Close a finished link once everything is acknowledged."""
+        """Close the connection if we have ended our streams and the peer has acknowledged all data."""
         self._progress.set()
         if link.is_finishing and not self._links.is_spare(link) and not link.connection.backlog():
             link.connection.close(0, CLOSE_GOODBYE)
@@ -425,7 +426,7 @@ class Swarm:
     # --- the pump --------------------------------------------------------------------------------------
 
     def _pump(self) -> None:
-        """Feed queued events and the time to the core, perform its effects, then write once per link."""
+        """Run the gossip state machine on all queued events, apply its output, then flush the links."""
         if self._is_pumping:
             return
         self._is_pumping = True
@@ -446,7 +447,7 @@ class Swarm:
         self._arm(core.deadline())
 
     def _arm(self, deadline: float) -> None:
-        """Set the timer to ``deadline``, unless it is already due at most ``SLACK_S`` before that."""
+        """Move the timer to ``deadline``. Postponements of up to ``SLACK_S`` are skipped to save work."""
         if not self._armed <= deadline <= self._armed + SLACK_S:
             self._armed = deadline
             self._timer_queue.set("gossip core", deadline, self._on_core_deadline)
@@ -514,7 +515,7 @@ class Swarm:
         self._dirty[link] = None
 
     def _wait_for(self, peer: EndpointId, item: Frame) -> None:
-        """Dial the peer and queue the frame; if no dial is made, tell the core that the peer disconnected."""
+        """Dial the peer and queue the frame. If we decide not to dial, report the peer as disconnected."""
         if item.is_last or not self._peers.want(peer):  # a Disconnect alone is not worth a dial
             self._inbox.append(PeerDisconnected(peer))
             self.counters.undelivered += 1

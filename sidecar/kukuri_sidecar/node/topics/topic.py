@@ -51,16 +51,16 @@ class JoinedTopic:
     messages_out: int = 0
     invalid: int = 0
     has_reported_size: bool = False  # True once ``topic.invalid`` has reported an oversize message.
-    # Maps the id of each queued swarm-wide message to its expiry time, to detect a payload that is queued
-    # twice.
+    # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # A queued duplicate payload is signed when it is sent, which changes its message id. This maps the new id
-    # to the message's receipt.
+    # Key: the new id that a queued duplicate got when it was signed. Value: the receipt that tracks its
+    # acknowledgements.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # The (earliest, latest) timestamp of the signed messages that were delivered while history was off.
+    # The time range (first, last) of the signed messages delivered before history was enabled. It prevents a
+    # second delivery when a neighbour's history contains them.
     unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property

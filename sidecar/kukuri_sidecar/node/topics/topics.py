@@ -51,7 +51,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 # Number of recent message hashes kept per topic, which is as many as a tracker record can hold.
 LATEST_MESSAGES = 5
-# While a topic has fewer neighbours than this, each member that rendezvous finds is sent a Join.
+# A topic with fewer neighbours than this sends a Join to every newly discovered member.
 FEW_NEIGHBORS = 3
 
 
@@ -68,13 +68,13 @@ class JoinRequest:
     mode: Mode | None
     max_message_bytes: int | None
     remember: bool | None = None
-    # How to find the topic's members. With None, a topic that is already joined keeps its current plan.
+    # How to find the topic's members. None leaves this unchanged for a topic that is already joined.
     rendezvous: Plan | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """Result of a join; events report when the topic has a neighbour."""
+    """The immediate result of a join. Neighbours are reported later, through events."""
 
     topic_id: TopicId
     state: TopicState
@@ -129,7 +129,7 @@ class Topics(Service):
         self.is_flushed = False
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Give the gossip core our addresses; from then on the timer queue and the connections drive it."""
+        """Pass our addresses to the gossip core. All later work runs in timer and connection callbacks."""
         self.swarm.handle(SetOwnData(self._own_data()))
         task_status.started()
 
@@ -300,7 +300,7 @@ class Topics(Service):
         return tuple(len(topic.queue) for topic in self._topics.values())
 
     def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
-        """Return the topics to save for a restart: those with ``remember`` set, or all if ``all_of_them``."""
+        """Return the topics to restore after a restart; by default only those joined with ``remember``."""
         return [
             RememberedTopic(
                 topic_id=topic.topic_id.hex(),
@@ -317,7 +317,7 @@ class Topics(Service):
         ]
 
     async def restore(self, remembered: RememberedTopic, *, remember: bool = True) -> None:
-        """Join a topic of the last run, or keep it paused; the saved members are its first candidates."""
+        """Restore a saved topic as joined or paused. Its saved members become join candidates."""
         request = JoinRequest(
             topic_id=remembered.id,
             name=remembered.name,
@@ -397,7 +397,7 @@ class Topics(Service):
                 self._book_attempt(topic)
 
     def restart_history(self, peer: EndpointId) -> None:
-        """Start the exchange of history over in every topic in which the peer is our neighbour."""
+        """Restart the history exchange with the peer in every topic where it is our neighbour."""
         for topic_id, recorder in self._recorders.items():
             if self.knows(topic_id, peer):
                 recorder.neighbor_up(peer)
@@ -425,7 +425,7 @@ class Topics(Service):
         self._supervise(topic, now)
 
     def asked_in_vain(self, peer: EndpointId) -> None:
-        """Forget a peer that was sent a speculative Join and did not become a neighbour."""
+        """Remove a discovered peer from the join candidates, because it did not answer our Join."""
         for topic in self._topics.values():
             topic.join.dismiss(peer)
 
@@ -455,7 +455,7 @@ class Topics(Service):
         return topic
 
     def _extend(self, topic: JoinedTopic, hints: Sequence[PeerHint], now: float) -> None:
-        """Add bootstrap peers as join candidates; a topic with neighbours sends new ones a Join at once."""
+        """Add bootstrap peers as join candidates. New peers get a Join even if we have neighbours."""
         for hint in hints:
             self._peers.learn(hint, "bootstrap")
         wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._own_id]
@@ -503,7 +503,7 @@ class Topics(Service):
                 self.swarm.let_go(peer)
 
     def _search(self, topic: JoinedTopic) -> None:
-        """Start the rendezvous search for the topic's members, replacing a search with other settings."""
+        """Start searching for the topic's members. A running search restarts if its plan has changed."""
         if self._rendezvous is None:
             return
         plan = topic.plan or Plan(tuple(self._config.rendezvous.schemes))

@@ -31,7 +31,7 @@ class Archive:
     def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
         self.limits = limits
         self._live_ms = live_ms
-        self.rows = dict(rows)  # Maps each position to its envelope or to ``TOMBSTONE``.
+        self.rows = dict(rows)  # Key: a message's sort key. Value: its signed bytes, or ``TOMBSTONE``.
         self._kept = sorted(position for position, content in self.rows.items() if content)
         self.tombstones = sorted(position for position, content in self.rows.items() if not content)
         self.size_bytes = sum(map(len, self.rows.values()))
@@ -65,15 +65,15 @@ class Archive:
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # Drop future-dated tombstones, left when our clock is set back: ``add`` would discard every message
-        # older than them.
+        # Tombstones lie in the future after our clock is set back. Drop them, because ``add`` rejects every
+        # message that is older than the newest tombstone.
         while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
             del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
             del self.rows[tombstones.pop(0)]
 
     def floor(self, wall_ms: int) -> bytes:
-        """Return the archive's lower bound: only messages with a greater position (sort key) are wanted."""
+        """Return the sort key at or below which a message is too old to be stored."""
         oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
         return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
 
@@ -97,7 +97,7 @@ class Archive:
         return tuple(ranges[:MAX_RANGES])
 
     def missing(self, request: HistoryRequest) -> Iterator[bytes]:
-        """Yield the positions of the messages that the requester lacks and has room for, newest first."""
+        """Yield the sort keys of the messages that the requester lacks, newest first, up to its limits."""
         held, count, size = sorted(request.held), 0, 0
         for position, content in self.newest_first():
             if time_of(position) > request.until_ms or len(content) > request.max_envelope_bytes:

@@ -19,15 +19,15 @@ from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryR
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 PAGE_BYTES = 3_500  # Pages are small, so that a live message never waits behind more than three packets.
-REPEAT_S = 1.0  # Minimum interval between two offers, two requests or two answers to the same neighbour.
+REPEAT_S = 1.0  # Offers, requests and responses each go to a neighbour at most once per this interval.
 # We request history from each neighbour at this interval, to recover messages that gossip missed.
 REFRESH_S = 300.0
-SILENCE_S = 5.0  # A request may be replaced by a new one when no page has arrived for this long.
+SILENCE_S = 5.0  # A history request may be retried after this long without a response.
 
 
 @dataclass(slots=True)
 class _Partner:
-    """The exchange with one neighbour. The times say when each step is due; ``inf`` means never."""
+    """The state of the history sync with one neighbour. A deadline of ``inf`` means not scheduled."""
 
     offer_at: float
     request_at: float = inf
@@ -48,7 +48,7 @@ class _Partner:
 
 @dataclass(slots=True)
 class HistoryExchange:
-    """The state machine of one topic. Whatever comes from a peer that is not a neighbour is ignored."""
+    """Syncs one topic's history with its neighbours. Messages from other peers are ignored."""
 
     topic_id: TopicId
     archive: Archive
@@ -102,14 +102,17 @@ class HistoryExchange:
         return fresh
 
     def deadline(self) -> float:
-        """Return when ``poll`` has something to send; this is in the past while a neighbour is congested."""
+        """Return when ``poll`` should next run. The time is in the past if congestion delays a send."""
         times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
         return min(times, default=inf)
 
     def poll(
         self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
     ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
-        """Yield (neighbour, message) for what is due and ``may_send`` allows; None stands for an offer."""
+        """Yield (neighbour, message) for each message that is due, if ``may_send`` allows it.
+
+        A message of None tells the caller to announce that we have history.
+        """
         # Start with the neighbour to which our request is most overdue, so that no neighbour is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
             if now >= partner.offer_at and may_send(peer):
@@ -145,7 +148,7 @@ class HistoryExchange:
         unsent, size = partner.unsent, 0
         contents: list[bytes] = []
         while unsent and len(contents) < MAX_PAGE_MESSAGES:
-            # The message may have been evicted since the answer began.
+            # Skip messages that were evicted after the response started.
             if content := self.archive.rows.get(unsent[0]):
                 size += len(content)
                 if contents and size > PAGE_BYTES:

@@ -6,7 +6,7 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
 
-PATIENCE_S = 1.5  # If an answer takes longer than this, the next neighbour is asked as well.
+PATIENCE_S = 1.5  # If a history response stalls for this long, we also ask the next neighbour.
 # Each time this many bytes of a response arrive, its deadline is extended by one second.
 SLOW_BYTES_PER_S = 32_768
 
