@@ -3,7 +3,8 @@
 import pytest
 
 from e2e.hosts import are_neighbors, meet, new_topic, nodes, refused, topic_info
-from peers.sidecar import RpcError, node
+from kukuri_sidecar.node.topics.topic import MAX_PAYLOAD_BYTES
+from peers.sidecar import RpcError
 
 pytestmark = pytest.mark.anyio
 
@@ -48,13 +49,16 @@ async def test_a_message_above_our_limit_is_reported_and_the_link_stays() -> Non
         assert "topic.neighbor_down" not in [event["type"] for event in a.events + b.events]
 
 
-async def test_a_payload_too_large_for_a_frame_is_answered_under_its_id() -> None:
-    topic = new_topic()
-    async with node() as host:
-        await host.call("topic.join", topic_id=topic, max_message_bytes=1 << 20)
-        limit = (await topic_info(host, topic))["max_payload_bytes"]
+@pytest.mark.parametrize("mode", ["auto", "signed"])
+async def test_the_largest_payload_arrives_and_a_larger_one_is_refused_under_its_id(mode: str) -> None:
+    topic, limit = new_topic(), MAX_PAYLOAD_BYTES
+    async with nodes(2) as (host, reader):
+        await meet(topic, host, reader, mode=mode, max_message_bytes=1 << 20)
+        assert (await topic_info(host, topic))["max_payload_bytes"] == limit
         for size in (limit - 1, limit):
-            assert (await host.publish(topic, bytes(size), if_isolated="queue"))["state"] == "queued"
+            sent = await host.publish(topic, bytes(size), confirm=True)
+            await host.wait("topic.published", message_id=sent["message_id"], state="acked")
+        assert await reader.wait_messages(topic, 2) == [bytes(limit - 1), bytes(limit)]
         for size, kind in ((limit + 1, "message_too_large"), (1 << 20, "parse_error")):
             with pytest.raises(RpcError) as caught:
                 await host.publish(topic, bytes(size))

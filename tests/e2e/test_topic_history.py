@@ -52,7 +52,8 @@ async def test_a_late_joiner_reads_what_an_absent_author_said() -> None:
         (row,) = (await keeper.call("topic.history", topic_id=topic, limit=1))["messages"]
         assert row.items() <= event.items()
         assert (await late.call("metrics.get"))["limits"]["history_messages"]["used"] == len(said)
-        assert any(topic in line for line in (await late.call("privacy.describe"))["observable"])
+        privacy = "\n".join((await late.call("privacy.describe"))["observable"])
+        assert f"the last 24 h of topic {topic} are kept in memory; every neighbour" in privacy
         await close_stdin(keeper)
         await late.call("identity.rotate")
         assert await kept(late, topic) == said

@@ -7,13 +7,15 @@ import pytest
 from msgspec.structs import replace
 
 from kukuri_sidecar.node.config.layers import resolve
-from kukuri_sidecar.proto.history.exchange import REFRESH_S
+from kukuri_sidecar.proto.history.archive import Archive
+from kukuri_sidecar.proto.history.exchange import REFRESH_S, HistoryExchange
+from kukuri_sidecar.proto.history.fetch import PATIENCE_S
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import HistoryPage, decode_history
 from sim.keepers import DAY, Village
-from sim.nodes import TOPIC
+from sim.nodes import TOPIC, until
 
 pytestmark = pytest.mark.anyio
 
@@ -115,6 +117,57 @@ async def test_a_peer_that_is_no_sidecar_is_told_nothing(village: Village) -> No
     await plain.enter(a, limits=None)
     await anyio.sleep(2 * REFRESH_S)
     assert (a.neighbors(), a.sent, a.offers) == (1, [], [])
+
+
+async def test_ten_simultaneous_offers_deliver_each_message_once(village: Village) -> None:
+    a, _, said = await village.talkers(30)
+    for _ in range(8):
+        await (await village.member()).enter(a)
+    await until(lambda: all(one.kept == said for one in village.started), 60)
+    # Gossip keeps fewer than ten neighbours by default, so the state machine is driven directly.
+    now, wall_ms = anyio.current_time(), a.wall_ms()
+    late = HistoryExchange(TOPIC, Archive(DAY, 0), a.context.rng, 0, 4096)
+    archives = {one.id: one.history.archive(TOPIC) for one in village.started}
+    for peer in archives:
+        late.neighbor_up(peer, now)
+        late.on_offer(peer, now)
+    # No neighbour answers until all ten have been asked, so each of them sends everything.
+    pages = {}
+    for _ in archives:
+        now += PATIENCE_S
+        for peer, request in late.poll(now, wall_ms, lambda _: True):
+            if request:
+                contents = tuple(archives[peer].rows[key] for key in archives[peer].missing(request))
+                pages[peer] = HistoryPage(TOPIC, request.number, True, contents)
+    assert [len(page.contents) for page in pages.values()] == [len(said)] * 10
+    new = [one for peer, page in pages.items() for one, _ in late.on_page(peer, page, now, wall_ms)]
+    assert [envelope.payload for envelope in new] == said[::-1]
+
+
+async def test_a_crash_loses_at_most_the_last_second(village: Village, tmp_path: Path) -> None:
+    a, _, _ = await village.talkers(0)
+    keeper = await village.member(9, tmp_path)
+    await keeper.enter(a)
+    await until(keeper.neighbors)
+    said = [b"%d" % number for number in range(30)]
+    for payload in said:
+        keeper.publish(payload)
+        await anyio.sleep(0.1)
+    await keeper.kill()
+    restarted = await village.member(9, tmp_path)
+    await restarted.enter()
+    assert restarted.kept[:21] == said[:21]
+
+
+async def test_a_live_message_overtakes_a_transfer_of_history(village: Village) -> None:
+    a, _, said = await village.talkers(300)
+    await anyio.sleep(100)
+    late = await village.member()
+    await late.enter(a)
+    await until(lambda: bool(late.received))
+    a.publish(b"live")
+    await until(lambda: len(late.received) > len(said))
+    assert late.received.index(b"live") < len(said)
 
 
 async def test_messages_for_neighbours_are_not_kept(village: Village) -> None:

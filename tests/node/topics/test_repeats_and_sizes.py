@@ -10,7 +10,8 @@ from kukuri_sidecar.errors import DuplicateMessage, RateLimited
 from kukuri_sidecar.events import NeighborDownEvent, TopicPublishedEvent
 from kukuri_sidecar.node.topics.envelopes import OWN_BURST, Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest
-from kukuri_sidecar.wire.gossip_messages import Prune
+from kukuri_sidecar.proto.gossip.events import Received
+from kukuri_sidecar.wire.gossip_messages import Gossip, Prune
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import TopicId
 from sim.nodes import TOPIC, Node, World, simulated_world, until
@@ -101,6 +102,31 @@ async def test_queued_repeats_outlast_an_envelope_and_are_confirmed(world: World
     await until(lambda: len(outcomes(a)) == len(b.received) == 3, 10)
     assert b.received == [b"hi"] * 3
     assert outcomes(a) == [(message_id(b"hi").hex(), "acked")] * 3
+
+
+@pytest.mark.parametrize(
+    ("mode", "size", "state"),
+    [
+        (Mode.RAW, 2, "failed"),
+        (Mode.AUTO, MAX_SIGNED - 1, "acked"),
+        (Mode.AUTO, MAX_SIGNED, "acked"),
+        (Mode.AUTO, MAX_SIGNED + 1, "failed"),
+    ],
+)
+async def test_a_queued_payload_that_becomes_a_repeat_fails_unless_it_can_be_signed(
+    world: World, mode: Mode, size: int, state: str
+) -> None:
+    a, b = await pair(world)
+    second, payload = TopicId(b"2" * 32), bytes(size)
+    await a.join(topic_id=second, mode=mode)
+    await anyio.sleep(1)
+    assert [a.publish(one, topic_id=second, queue=True) for one in (payload, b"next")] == ["queued"] * 2
+    # The same bytes reach the gossip core just before the first neighbour does.
+    a.topics.swarm.handle(Received(b.id, second, Gossip(message_id(payload), payload, 0)))
+    await b.join(a.hint, topic_id=second, mode=mode)
+    await until(lambda: len(outcomes(a)) == 2, 10)
+    assert outcomes(a) == [(message_id(payload).hex(), state), (message_id(b"next").hex(), "acked")]
+    assert [one.verified for one in b.messages].count(True) == (state == "acked")
 
 
 async def test_a_raw_payload_is_queued_again_only_after_it_has_expired(world: World) -> None:

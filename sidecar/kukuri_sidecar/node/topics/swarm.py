@@ -334,8 +334,7 @@ class Swarm:
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
-        # Only neighbours may offer history. Handle the offer last, because an earlier frame in this batch may
-        # have made the peer a neighbour.
+        # Only neighbours may offer history, so any Join in this batch had to be processed first.
         if offers_history and self.history.listener and self._announces:
             self.history.listener.offered(link.peer, topic_id)
 
