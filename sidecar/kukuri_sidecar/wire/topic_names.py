@@ -1,0 +1,31 @@
+"""Topic names as people type them. A topic's id is the hash of the exact name, so spelling matters."""
+
+from __future__ import annotations
+
+# Unicode's White_Space, then the zero-width spaces and direction controls that copying adds around a text.
+# Joiners, variation selectors and tags are not trimmed, because words and emoji can end with them.
+_TRIMMED = (
+    "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
+    "\u2028\u2029\u202f\u205f\u3000"
+    "\u200b\u2060\ufeff\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069"
+)
+
+
+def tidy_name(name: str) -> tuple[str, list[str]]:
+    """Return the name trimmed and in NFC, and a phrase for each change. A blank name becomes empty."""
+    trimmed = name.strip(_TRIMMED)
+    tidy = _nfc(trimmed)
+    changes = []
+    if trimmed != name:
+        changes.append("removed spaces or invisible characters around the name")
+    if tidy != trimmed:
+        changes.append("converted the name to Unicode's standard form (NFC)")
+    return tidy, changes
+
+
+def _nfc(text: str) -> str:
+    if text.isascii():
+        return text
+    import unicodedata  # Imported late, because its tables cost memory.
+
+    return unicodedata.normalize("NFC", text)
