@@ -206,4 +206,4 @@ def test_drawing_is_loaded_only_to_draw() -> None:
     modules = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True, env=ENV
     )
-    assert not {"rich", "asyncio", "anyio"} & {*modules.stdout.split()}
+    assert not {"rich", "prompt_toolkit", "asyncio", "anyio"} & {*modules.stdout.split()}

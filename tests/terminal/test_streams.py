@@ -1,13 +1,9 @@
-"""Characters that the system's encoding lacks, in input and output."""
+"""Characters that the system's encoding lacks, in output."""
 
-import io
 import json
 import subprocess
 import sys
 
-import pytest
-
-from kukuri_sidecar.terminal.streams import typed_lines
 from terminal.test_commands import ENV, run
 
 SAY = "from kukuri_sidecar.terminal.streams import prepare; prepare(); print('庭 ─ ✔ \\ud800')"
@@ -26,8 +22,3 @@ def test_what_cannot_be_said_is_a_question_mark() -> None:
         env = {**ENV, "PYTHONIOENCODING": encoding}
         printed = subprocess.run([sys.executable, "-c", SAY], capture_output=True, check=True, env=env).stdout
         assert printed.decode().splitlines() == ["庭 ─ ✔ ?" if sys.platform == "win32" else said]
-
-
-def test_lines_in_no_known_encoding_are_read_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO("庭\r\n\n".encode() + b"\xff!"), "ascii"))
-    assert [*typed_lines()] == ["庭", "", "\ufffd!"]

@@ -67,6 +67,11 @@ def make_parser() -> argparse.ArgumentParser:
         help="show and pass on the last 24 hours; hears only members who sign, as this option does",
     )
 
+    for command in (doctor, watch, chat):
+        command.add_argument(
+            "--exact", action="store_true", help="use the topic name as typed; default: trimmed and in NFC"
+        )
+
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
     resolve.add_argument("id", metavar="ID", help="an endpoint id: 64 hex digits, or base32")
 

@@ -4,25 +4,23 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 import threading
 from base64 import b64decode, b64encode
 from collections import deque
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
 from kukuri_sidecar.terminal.backlog import HISTORY, Backlog, read_history
+from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
-from kukuri_sidecar.terminal.screen import console, plain, print_json
+from kukuri_sidecar.terminal.outbox import DELIVERY_S, ChatOutbox
+from kukuri_sidecar.terminal.screen import console, plain, print_json, warn
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
-from kukuri_sidecar.terminal.streams import typed_lines
+from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
-DELIVERY_S = 30.0  # how long to wait for delivery before exiting; equals the default of queue_ttl_ms
 SHORT = 10
-CLEAR_LINE = "\r\x1b[K"
-PROMPT = "› "
-END_KEYS = "Ctrl-Z and Enter" if sys.platform == "win32" else "Ctrl-D"
 UNSIGNED = "somebody here writes without a signature and is not shown; ask them to use --history too"
 
 
@@ -33,10 +31,13 @@ class Chat:
         self.backlog = Backlog()
         self._has_history = has_history
         self._as_json = as_json
-        self._is_live = sys.stdin.isatty() and sys.stdout.isatty() and not as_json
+        self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
+        self.editor = None
+        if is_interactive() and not as_json:
+            from kukuri_sidecar.terminal.editor import LineEditor
+
+            self.editor = LineEditor()
         self._screen = console()
-        self._fates: dict[str, str] = {}
-        self._told = threading.Condition()
         # The sidecar drops messages by their age and this list by their arrival, so the list is longer.
         self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
         self._printing = threading.Lock()
@@ -45,10 +46,7 @@ class Chat:
 
     def on_event(self, event: Json) -> None:
         """Show an event."""
-        if event["type"] == "topic.published":
-            with self._told:
-                self._fates[event["message_id"]] = event["state"]
-                self._told.notify_all()
+        self.outbox.on_event(event)
         with self._printing:
             self._show_event(event)
 
@@ -90,7 +88,28 @@ class Chat:
             if is_framed:
                 self.say("-- now --", style="dim")
 
-    def publish(self, host: Host, topic_id: str, payload: bytes) -> str:
+    @contextmanager
+    def reading(self) -> Iterator[Iterator[str]]:
+        """Provide the typed or piped lines. Warn if nobody comes while we are reading them."""
+        timer = threading.Timer(DELIVERY_S, self.outbox.warn_if_alone)
+        timer.start()
+        try:
+            with self.editor.reading() if self.editor else nullcontext(stdin_lines()) as lines:
+                yield lines
+        finally:
+            timer.cancel()
+
+    def send_lines(self, host: Host, topic_id: str, name: str, lines: Iterable[str]) -> None:
+        """Publish each line that is not blank, and report those that cannot be sent."""
+        for number, line in enumerate(lines, 1):
+            try:
+                if (text := decode_text(line, f"line {number}")).strip():
+                    payload = json.dumps({"name": name, "text": text}, ensure_ascii=False).encode()
+                    self.outbox.on_sent(self._publish(host, topic_id, payload))
+            except (RpcError, UnusableInput) as exc:
+                self.outbox.on_refused(exc)
+
+    def _publish(self, host: Host, topic_id: str, payload: bytes) -> str:
         """Send a message and return its id. Raises RpcError."""
         with self._publishing:
             message_id: str = host.call(
@@ -108,29 +127,20 @@ class Chat:
         """Print a line."""
         from rich.text import Text
 
-        if self._is_live:
-            sys.stdout.write(CLEAR_LINE)
+        line = Text.assemble((plain(head), style), plain(text))
         # Soft wrapping adds no line breaks, so a long line can be copied in one piece.
-        self._screen.print(Text.assemble((plain(head), style), plain(text)), soft_wrap=True)
-        if self._is_live:
-            self.prompt()
+        self._print(lambda: self._screen.print(line, soft_wrap=True))
 
-    def prompt(self) -> None:
-        """Show the prompt."""
-        if self._is_live:
-            sys.stdout.write(PROMPT)
-            sys.stdout.flush()
-
-    def is_delivered(self, message_ids: list[str]) -> bool:
-        """Wait until the state of every message is known; return whether all were acknowledged."""
-        with self._told:
-            self._told.wait_for(lambda: self._fates.keys() >= {*message_ids}, DELIVERY_S)
-            return all(self._fates.get(one) == "acked" for one in message_ids)
+    def _print(self, write: Callable[[], None]) -> None:
+        if self.editor:
+            self.editor.print_above(write)
+        else:
+            write()
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Publish each line of stdin and print incoming messages; return 1 if a sent line is not acknowledged."""
-    chat, sent = Chat(as_json=arguments.json, has_history=arguments.history), []
+    """Publish each line of stdin and print incoming messages; return 1 if a line was not delivered."""
+    chat = Chat(as_json=arguments.json, has_history=arguments.history)
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
@@ -140,21 +150,22 @@ def run(arguments: argparse.Namespace) -> int:
             "topic_id"
         ]
         ticket = host.call("node.ticket")["ticket"]
-        if not arguments.json:
-            chat.say(arguments.topic, f"  type and press Enter; {END_KEYS} ends", style="bold")
-            if ticket:
-                chat.say(f"a friend can join with --peer {ticket}", style="dim")
-        if arguments.history:
-            stack.enter_context(chat.backlog.following(lambda: chat.show_history(host, topic_id)))
-        for text in typed_lines():
-            if text:
-                payload = json.dumps({"name": arguments.name, "text": text}, ensure_ascii=False).encode()
+        with suppress(KeyboardInterrupt):
+            with chat.reading() as lines:
+                if not arguments.json:
+                    hint = "  type and press Enter; Ctrl-D ends" if chat.editor else ""
+                    chat.say(arguments.topic, f"  topic id {topic_id[:SHORT]}{hint}", style="bold")
+                    if ticket:
+                        chat.say(f"a friend can join with --peer {ticket}", style="dim")
+                if arguments.history:
+                    stack.enter_context(chat.backlog.following(lambda: chat.show_history(host, topic_id)))
                 try:
-                    sent.append(chat.publish(host, topic_id, payload))
-                except RpcError as exc:
-                    chat.say(f"not sent: {exc}", style="red")
-            chat.prompt()
-        return 0 if chat.is_delivered(sent) else EXIT_UNDELIVERED
+                    chat.send_lines(host, topic_id, arguments.name, lines)
+                except UnusableInput as exc:
+                    chat.outbox.on_refused(exc)
+            chat.outbox.wait()
+        chat.outbox.close()
+    return EXIT_UNDELIVERED if chat.outbox.has_loss else 0
 
 
 def _local_time(time_ms: int) -> str:
@@ -169,7 +180,7 @@ def _read(event: Json) -> tuple[str, str]:
     who = str(event["author"] or event["delivered_from"])[:SHORT]
     try:
         value = json.loads(text)
-    except ValueError:
+    except (ValueError, RecursionError):
         return who, text
     if isinstance(value, dict) and isinstance(value.get("text"), str):
         return str(value.get("name") or who), value["text"]

@@ -7,7 +7,10 @@ import os
 import sys
 from collections.abc import Callable
 
+from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import RpcError, SidecarGone
+from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.terminal.session import read_text_arguments
 
 EXIT_CODES = {"profile_in_use": 3, "identity_corrupt": 4, "internal_error": 70}
 EXIT_REFUSED = 2  # the arguments or the configuration are invalid
@@ -17,14 +20,21 @@ EXIT_INTERRUPTED = 130  # 128 + SIGINT, the shell convention for Ctrl-C
 
 def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.Namespace) -> int:
     """Run the command and return its exit code; expected exceptions are converted to exit codes too."""
+    prefix = f"kukuri-sidecar {arguments.command}"
     try:
+        read_text_arguments(arguments)
         return command(arguments)
+    except UnusableInput as exc:
+        warn(f"{prefix}: {exc}")
+        return EXIT_REFUSED
     except RpcError as exc:
-        sys.stderr.write(f"kukuri-sidecar {arguments.command}: {exc}\n")
+        warn(f"{prefix}: {exc}")
         return EXIT_CODES.get(exc.kind, EXIT_REFUSED)
     except SidecarGone as exc:
-        sys.stderr.write(f"kukuri-sidecar {arguments.command}: {exc}\n")
-        return EXIT_INTERNAL_ERROR
+        for line in (*exc.stderr, f"{prefix}: {exc}"):
+            warn(line)
+        is_documented = exc.exit_code in (EXIT_REFUSED, *EXIT_CODES.values())
+        return exc.exit_code if exc.exit_code and is_documented else EXIT_INTERNAL_ERROR
     except BrokenPipeError:  # the reader has closed the pipe, as `| head` does
         sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - keeps the flush at exit from failing too
         return 0

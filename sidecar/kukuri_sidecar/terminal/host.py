@@ -6,7 +6,9 @@ import json
 import subprocess
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from queue import Empty, SimpleQueue
 from types import TracebackType
 from typing import Any
@@ -15,6 +17,7 @@ Json = dict[str, Any]  # a JSON object, whose values can be any JSON
 OnEvent = Callable[[Json], None]
 REQUEST_TIMEOUT_S = 60.0  # timeout of one request
 EXIT_TIMEOUT_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
+STDERR_LINES = 40  # We keep this many of the last lines that the sidecar wrote to stderr.
 
 
 class RpcError(Exception):
@@ -27,7 +30,13 @@ class RpcError(Exception):
 
 
 class SidecarGone(Exception):
-    """The sidecar process has exited or is not responding."""
+    """The sidecar process has exited or is not responding. ``exit_code`` is None if it still runs."""
+
+    def __init__(self, method: str, exit_code: int | None, stderr: Sequence[str]) -> None:
+        ended = "" if exit_code is None else f"ended with exit code {exit_code} and "
+        super().__init__(f"the sidecar {ended}did not answer {method}")
+        self.exit_code = exit_code
+        self.stderr = stderr
 
 
 class Host:
@@ -39,14 +48,20 @@ class Host:
             [*program, "--log-level", "error", *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
         )
         self._on_event = on_event
         self._answers: dict[int, SimpleQueue[Json | None]] = {}
         self._last_id = 0
+        self._is_closed = False
         self._lock = threading.Lock()
         self._reader = threading.Thread(target=self._read, name="sidecar", daemon=True)
         self._reader.start()
+        self._stderr: deque[bytes] = deque(maxlen=STDERR_LINES)
+        self._stderr_reader = threading.Thread(
+            target=self._stderr.extend, args=(self._process.stderr,), name="stderr", daemon=True
+        )
+        self._stderr_reader.start()
 
     def __enter__(self) -> Host:
         return self
@@ -74,17 +89,24 @@ class Host:
         try:
             self._process.stdin.write(json.dumps(request).encode() + b"\n")
             self._process.stdin.flush()
-            answer = answers.get(timeout=REQUEST_TIMEOUT_S) if self._reader.is_alive() else None
+            answer = None if self._is_closed else answers.get(timeout=REQUEST_TIMEOUT_S)
         except (OSError, ValueError, Empty):
             answer = None
         finally:
             self._answers.pop(request_id, None)
         if answer is None:
-            raise SidecarGone(f"the sidecar did not answer {method}")
+            raise self._gone(method)
         if "error" in answer:
             raise RpcError(answer["error"])
         result: Json = answer["result"]
         return result
+
+    def _gone(self, method: str) -> SidecarGone:
+        with suppress(subprocess.TimeoutExpired):
+            self._process.wait(EXIT_TIMEOUT_S)
+            self._stderr_reader.join(EXIT_TIMEOUT_S)
+        lines = [line.decode(errors="replace").rstrip() for line in self._stderr.copy()]
+        return SidecarGone(method, self._process.returncode, lines)
 
     def _read(self) -> None:
         assert self._process.stdout is not None  # noqa: S101 - Popen was given PIPE
@@ -92,8 +114,16 @@ class Host:
             message = json.loads(line)
             if message.get("method") == "event":
                 if self._on_event:
-                    self._on_event(message["params"])
+                    # Responses must still be read after our own stdout is closed, as by `| head`.
+                    with suppress(BrokenPipeError):
+                        self._on_event(message["params"])
+            elif message["id"] is None:  # The sidecar could not parse a request, so the error has no id.
+                self._answer_all(message)
             elif waiting := self._answers.get(message["id"]):
                 waiting.put(message)
+        self._is_closed = True
+        self._answer_all(None)
+
+    def _answer_all(self, answer: Json | None) -> None:
         for waiting in list(self._answers.values()):
-            waiting.put(None)
+            waiting.put(answer)

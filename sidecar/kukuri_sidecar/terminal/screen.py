@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,11 @@ MARKS = {
     "idle": ("dim", "·"),
     "disabled": ("dim", "·"),
 }
+# These are control characters, line and paragraph separators, direction controls, and lone surrogates.
+# ``str.isprintable`` would also reject joiners, flag tags, and emoji newer than Python's Unicode tables.
+UNSAFE = re.compile(
+    r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
+)
 
 
 def console(*, stderr: bool = False) -> Console:
@@ -36,13 +42,20 @@ def console(*, stderr: bool = False) -> Console:
     os.environ["UNICODE_VERSION"] = "latest"
     from rich.console import Console
 
-    return Console(stderr=stderr, highlight=False, emoji=False, markup=False)
+    class RaisingConsole(Console):
+        def on_broken_pipe(self) -> None:
+            # By default rich raises SystemExit, which would silently end the thread that prints events.
+            raise BrokenPipeError
+
+    return RaisingConsole(stderr=stderr, highlight=False, emoji=False, markup=False)
 
 
 def check_rendering() -> None:
-    """Render a spinner once, to verify that a frozen build contains the rich modules that we need."""
+    """Render a spinner once, to verify that a frozen build contains the modules that we draw with."""
     from rich.live import Live
     from rich.spinner import Spinner
+
+    import kukuri_sidecar.terminal.editor  # noqa: F401
 
     with Live(Spinner("dots", "selftest ✔"), console=console(stderr=True), transient=True):
         pass
@@ -69,7 +82,13 @@ def grid(*columns: str) -> Table:
 
 def plain(text: object) -> str:
     """Replace control characters in untrusted text, so that it cannot control the terminal."""
-    return "".join(char if char.isprintable() else " " for char in str(text))
+    return UNSAFE.sub(" ", str(text))
+
+
+def warn(text: object) -> None:
+    """Print one line on stderr, where it does not mix with JSON output."""
+    sys.stderr.write(plain(text) + "\n")
+    sys.stderr.flush()
 
 
 def print_json(value: object) -> None:

@@ -3,26 +3,63 @@
 from __future__ import annotations
 
 import argparse
+import os
 from pathlib import Path
 
 from kukuri_sidecar import __version__
+from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json
+from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.topic_names import tidy_name
+
+
+def read_text_arguments(arguments: argparse.Namespace) -> None:
+    """Decode the arguments that hold text and tidy the topic names, in place. Raises UnusableInput."""
+    if "name" in arguments:
+        arguments.name = decode_text(arguments.name, "--name")
+    if "id" in arguments:
+        arguments.id = decode_text(arguments.id, "the id")
+    if "peer" in arguments:
+        arguments.peer = [decode_text(peer, "--peer") for peer in arguments.peer]
+    if arguments.command == "chat":
+        arguments.topic = _topic_name(arguments.topic, is_exact=arguments.exact)
+    elif "topic" in arguments:
+        arguments.topic = [_topic_name(name, is_exact=arguments.exact) for name in arguments.topic]
+
+
+def _topic_name(typed: str, *, is_exact: bool) -> str:
+    typed = decode_text(typed, "the topic name")
+    name, changes = (typed, []) if is_exact else tidy_name(typed)
+    if not name:
+        raise UnusableInput("the topic name is blank")
+    if changes:
+        warn(f'topic "{name}": {" and ".join(changes)}; --exact keeps it as typed')
+    return name
 
 
 def options_of(arguments: argparse.Namespace) -> Json:
-    """Convert command-line arguments to params for the ``initialize`` request."""
+    """Convert command-line arguments to params for the ``initialize`` request. Raises UnusableInput."""
     options: Json = {"config": {"bootstrap_peers": arguments.peer} if arguments.peer else {}}
     if arguments.data_dir is None:
         return {"ephemeral": True, **options}
-    return {"data_dir": str(Path(arguments.data_dir).resolve()), **options}
+    if not arguments.data_dir:
+        raise UnusableInput("--data-dir is empty; name a folder")
+    path = str(Path(arguments.data_dir).resolve())
+    # JSON cannot carry undecoded bytes, and converting them would name a different folder.
+    if UNDECODED.search(path):
+        raise UnusableInput(f"--data-dir: the path {os.fsencode(path)!r} is not UTF-8; rename the folder")
+    return {"data_dir": path, **options}
 
 
 def initialize(host: Host, options: Json) -> Json:
-    """Start the node. Raises RpcError."""
+    """Start the node and print its warnings. Raises RpcError."""
     client = {"name": "kukuri-sidecar", "version": __version__}
-    return host.call("initialize", api_version=1, client=client, **options)
+    result = host.call("initialize", api_version=1, client=client, **options)
+    for warning in result["warnings"]:
+        warn(f"warning: {warning}")
+    return result
 
 
 def own_options(arguments: argparse.Namespace) -> list[str]:
     """Return the command-line arguments to pass to the sidecar child process."""
-    return ["--config", arguments.config] if arguments.config else []
+    return [] if arguments.config is None else [f"--config={arguments.config}"]

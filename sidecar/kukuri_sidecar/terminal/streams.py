@@ -6,49 +6,52 @@ which lacks most characters. Windows consoles already support all of Unicode.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
-from io import TextIOWrapper
+from io import BufferedIOBase, TextIOWrapper
+
+from kukuri_sidecar.terminal.decoding import legacy_encoding, split_lines
 
 ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
+STD_INPUT_HANDLE = -10
 STD_OUTPUT_HANDLE = -11
+CHUNK_BYTES = 1 << 16
 
 
 def prepare() -> None:
-    """Configure stdout and stderr so that characters they cannot encode print as "?" instead of raising."""
-    for stream in (sys.stdout, sys.stderr):
+    """Choose each stream's encoding. Characters that it lacks print as "?" instead of raising."""
+    for stream in (sys.stdin, sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
-            is_file = sys.platform == "win32" and not stream.isatty()
-            stream.reconfigure(encoding="utf-8" if is_file else None, errors="replace")
-    if sys.platform == "win32":
-        _enable_ansi_escapes()
+            if sys.platform == "win32":
+                encoding = None if stream.isatty() else "utf-8"
+            else:
+                encoding = legacy_encoding() if stream.isatty() else None
+            stream.reconfigure(encoding=encoding, errors="replace")
+    _add_console_mode(STD_OUTPUT_HANDLE, ENABLE_VIRTUAL_TERMINAL_PROCESSING)
 
 
-def typed_lines() -> Iterator[str]:
-    """Yield the lines of stdin without line endings."""
-    for line in sys.stdin.buffer:
-        yield _decode(line).rstrip("\r\n")
+def is_interactive() -> bool:
+    """Return whether stdin and stdout are a terminal that can move its cursor."""
+    if sys.platform == "win32":  # There, ``isatty`` is also true for NUL.
+        return _add_console_mode(STD_INPUT_HANDLE, 0) and _add_console_mode(STD_OUTPUT_HANDLE, 0)
+    return os.isatty(0) and os.isatty(1) and os.environ.get("TERM") not in ("dumb", "unknown")
 
 
-def _decode(line: bytes) -> str:
-    try:
-        return line.decode()
-    except UnicodeDecodeError:
-        if sys.platform != "win32":
-            return line.decode(errors="replace")
-    import codecs
-    import ctypes
-
-    # The line is not UTF-8, so assume the console's code page, which Windows' ``echo`` uses for pipes.
-    return codecs.code_page_decode(ctypes.windll.kernel32.GetConsoleOutputCP(), line, "replace", True)[0]
+def stdin_lines() -> Iterator[str]:
+    """Yield the lines of stdin as ``split_lines`` does. A closed stdin has no lines."""
+    if sys.stdin and isinstance(buffer := sys.stdin.buffer, BufferedIOBase):
+        yield from split_lines(iter(lambda: buffer.read1(CHUNK_BYTES), b""))
 
 
-def _enable_ansi_escapes() -> None:
-    """Let a Windows console interpret escape sequences for colours and cursor movements."""
+def _add_console_mode(standard_handle: int, flags: int) -> bool:
+    """Switch on ``flags`` for a Windows console. Return False if the handle is not a console."""
     if sys.platform == "win32":
         import ctypes
 
         kernel, mode = ctypes.windll.kernel32, ctypes.c_uint32()
-        console = ctypes.c_void_p(kernel.GetStdHandle(STD_OUTPUT_HANDLE))
+        console = ctypes.c_void_p(kernel.GetStdHandle(standard_handle))
         if kernel.GetConsoleMode(console, ctypes.byref(mode)):
-            kernel.SetConsoleMode(console, mode.value | ENABLE_VIRTUAL_TERMINAL_PROCESSING)
+            kernel.SetConsoleMode(console, mode.value | flags)
+            return True
+    return False

@@ -1,0 +1,84 @@
+"""Decodes piped lines and command-line arguments: by byte order mark, else as UTF-8, else by the locale."""
+
+from __future__ import annotations
+
+import codecs
+import locale
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from io import IncrementalNewlineDecoder
+from itertools import chain
+
+# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
+BOMS = {
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+# Python represents each byte that it cannot decode as a lone surrogate (PEP 383).
+UNDECODED = re.compile("[\ud800-\udfff]")
+CP_UTF8 = 65001
+
+
+class UnusableInput(Exception):
+    """An argument or the text on stdin was refused. The message gives the cause in one line."""
+
+
+def legacy_encoding() -> str | None:
+    """Return the system's encoding, or None if it is UTF-8, ASCII or unknown to Python.
+
+    The standard streams do not reveal it, because the frozen program runs in Python's UTF-8 mode.
+    """
+    name = locale.getencoding()
+    if sys.platform == "win32":
+        import ctypes
+
+        # ``echo`` writes to pipes in the console's code page. The call returns 0 if there is no console.
+        if (page := ctypes.windll.kernel32.GetConsoleOutputCP()) not in (0, CP_UTF8):
+            name = f"cp{page}"
+    try:
+        # Python 3.11 does not know glibc's name for CP932.
+        name = codecs.lookup("cp932" if name == "WINDOWS-31J" else name).name
+    except LookupError:
+        return None
+    return None if name in ("utf-8", "ascii") else name
+
+
+def decode_text(text: str, label: str) -> str:
+    """Decode ``text`` again by the locale if it was not UTF-8. Raises UnusableInput, naming ``label``."""
+    if not UNDECODED.search(text):
+        return text
+    encoding = legacy_encoding()
+    try:
+        return text.encode(errors="surrogateescape").decode(encoding or "utf-8")
+    except UnicodeError:
+        tried = f"neither UTF-8 nor {encoding}" if encoding else "not UTF-8"
+        raise UnusableInput(f"{label} is {tried}; convert it to UTF-8") from None
+
+
+def split_lines(chunks: Iterable[bytes]) -> Iterator[str]:
+    """Yield each line as soon as it is complete, without its ending. Pass the lines to ``decode_text``.
+
+    Raises UnusableInput if the rest of the stream cannot be decoded.
+    """
+    chunks, head = iter(chunks), b""
+    while any(bom.startswith(head) for bom in BOMS) and (chunk := next(chunks, b"")):
+        head += chunk
+    encoding = next((name for bom, name in BOMS.items() if head.startswith(bom)), "utf-8")
+    errors = "surrogateescape" if encoding == "utf-8" else "strict"
+    decoder = IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), translate=True)
+    rest = ""
+    for chunk in chain([head], chunks, [b""]):
+        try:
+            text = decoder.decode(chunk, final=not chunk)
+        except UnicodeDecodeError as exc:
+            raise UnusableInput(f"the input is damaged {encoding.upper()}: {exc.reason}") from None
+        if "\0" in text:
+            raise UnusableInput("the input is binary or UTF-16 without a BOM; convert it to UTF-8")
+        *lines, rest = (rest + text).split("\n")
+        if rest and not chunk:
+            lines.append(rest)
+        # Concatenated files can have a byte order mark at the start of any line.
+        yield from (line.lstrip("\ufeff") for line in lines)

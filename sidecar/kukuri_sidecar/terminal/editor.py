@@ -1,0 +1,68 @@
+"""The line editor of ``chat``. It prints incoming messages above the line that is being typed."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from prompt_toolkit import PromptSession
+
+PROMPT = "› "
+CTRL_Z = "\x1a"  # On Windows, a line with only this character ends the input.
+EXIT_TERMINATED = 128 + signal.SIGTERM
+
+
+class LineEditor:
+    """Reads lines on the main thread while other threads print.
+
+    We avoid prompt_toolkit's ``patch_stdout``, which leaves raw mode while it prints. A key pressed at that
+    moment would be echoed twice, and a Ctrl-D would be lost.
+    """
+
+    def __init__(self) -> None:
+        # Only menus need cursor position reports, and terminals that do not answer them cause a delay.
+        os.environ["PROMPT_TOOLKIT_NO_CPR"] = "1"
+        prompt = PROMPT if PROMPT.encode(sys.stdout.encoding, "ignore") else "> "
+        self._session: PromptSession[str] = PromptSession(prompt, enable_suspend=True)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._lock = threading.Lock()
+
+    @contextmanager
+    def reading(self) -> Iterator[Iterator[str]]:
+        """Keep the terminal in raw mode during the ``with`` block, and provide the typed lines."""
+        # The default action of SIGTERM would leave the terminal in raw mode.
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_TERMINATED))
+        with asyncio.Runner() as runner, self._session.input.raw_mode():
+            with self._lock:
+                self._loop = runner.get_loop()
+            try:
+                yield self._lines(runner)
+            finally:
+                with self._lock:
+                    self._loop = None
+                    runner.run(asyncio.sleep(0))  # This prints the output that is still queued.
+
+    def print_above(self, write: Callable[[], None]) -> None:
+        """Erase the typed text, call ``write``, and draw the text again. Any thread may call this."""
+        with self._lock:
+            if self._loop:
+                self._loop.call_soon_threadsafe(self._redraw_after, write)
+            else:
+                write()
+
+    def _redraw_after(self, write: Callable[[], None]) -> None:
+        self._session.app.renderer.erase()
+        write()
+        self._session.app.invalidate()
+
+    def _lines(self, runner: asyncio.Runner) -> Iterator[str]:
+        try:
+            while (text := runner.run(self._session.prompt_async())) != CTRL_Z:
+                yield from text.split("\n")  # Pasted text can contain several lines.
+        except EOFError:
+            return
