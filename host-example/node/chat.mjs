@@ -23,7 +23,7 @@ const paint = (/** @type {string | number} */ code, /** @type {string} */ text) 
 const dim = (/** @type {string} */ text) => paint(2, text);
 const short = (/** @type {string} */ id) => id.slice(0, 10);
 /** Text of strangers must not steer our terminal. @param {unknown} text */
-const plain = (text) => stripVTControlCharacters(String(text)).replace(/\p{Cc}/gu, " ");
+const plain = (text) => stripVTControlCharacters(String(text)).replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_C}]/gu, " ");
 
 const options = readArguments();
 const terminal = createInterface({
@@ -35,6 +35,7 @@ const terminal = createInterface({
 const lines = terminal[Symbol.asyncIterator](); // now, or what comes before we read is lost, the end too
 let typing = true; // a prompt after the end would open stdin again
 terminal.once("close", () => (typing = false));
+let queued = 0; // This many lines were queued and have not been acknowledged.
 const sidecar = Sidecar.spawn(options.command ? { command: options.command } : {});
 
 /** Print above the line that is being typed. @param {string} text */
@@ -67,6 +68,13 @@ async function main() {
   void read(topic_id);
   for await (const event of events) show(event);
   terminal.close();
+  if (queued > 0) fail(`not delivered: ${queued} of your lines`);
+}
+
+/** Report a lost line, also by the exit code. @param {string} text */
+function fail(text) {
+  print(paint(31, text));
+  process.exitCode = 1;
 }
 
 /** @param {import("../../packages/node/client.mjs").AnyEvent} event */
@@ -93,7 +101,8 @@ function show(event) {
       if (event.state === "isolated") print(dim("nobody here at the moment; looking for peers"));
       break;
     case "topic.published":
-      if (event.state !== "acked") print(dim(`a line of yours reached nobody (${event.state})`));
+      if (event.state === "acked") queued--;
+      else print(dim(`a line of yours reached nobody (${event.state})`));
       break;
     case "lagged":
       print(dim(`${event.missed} events were lost: this terminal is too slow`));
@@ -110,9 +119,10 @@ async function read(topic_id) {
       else if (text === "/peers") await showPeers(topic_id);
       else if (text === "/ticket") await showTicket();
       else if (text.startsWith("/")) print(dim(HELP));
+      else if (/[\0\ufffd]/.test(text)) fail("not sent: the line is not UTF-8");
       else if (text) await send(topic_id, text);
     } catch (error) {
-      print(paint(31, error instanceof RpcError ? `not sent: ${error.message}` : String(error)));
+      fail(error instanceof RpcError ? `not sent: ${error.message}` : String(error));
     }
     if (typing) terminal.prompt();
   }
@@ -124,7 +134,9 @@ async function read(topic_id) {
 async function send(topic_id, text) {
   const payload_b64 = Buffer.from(JSON.stringify({ name: options.name, text })).toString("base64");
   const { state } = await sidecar.call("topic.publish", { topic_id, payload_b64, if_isolated: "queue" });
-  if (state === "queued") print(dim("waiting for somebody to come; kept for 30 s"));
+  if (state !== "queued") return;
+  queued++;
+  print(dim("waiting for somebody to come; kept for 30 s"));
 }
 
 /** @param {string} topic_id */

@@ -52,24 +52,24 @@ class Terminal:
     """A program on a pseudo terminal of 100 columns."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", fd: int) -> None:
-        self.process, self._fd, self.seen = process, fd, ""
+        self.process, self.fd, self.seen = process, fd, ""
 
     def until(self, pattern: str) -> re.Match[str]:
         """Read until the output matches."""
         deadline = time.monotonic() + PATIENCE_S
         while not (found := re.search(pattern, self.seen)):
-            assert select.select([self._fd], [], [], max(0, deadline - time.monotonic()))[0], self.seen
-            self.seen += os.read(self._fd, 65536).decode(errors="replace")
+            assert select.select([self.fd], [], [], max(0, deadline - time.monotonic()))[0], self.seen
+            self.seen += os.read(self.fd, 65536).decode(errors="replace")
         return found
 
     def type(self, text: str) -> None:
-        os.write(self._fd, text.encode())
+        os.write(self.fd, text.encode())
 
     def end(self) -> int:
         """Read the remaining output; return the exit code."""
-        while select.select([self._fd], [], [], PATIENCE_S)[0]:
+        while select.select([self.fd], [], [], PATIENCE_S)[0]:
             try:
-                self.seen += os.read(self._fd, 65536).decode(errors="replace")
+                self.seen += os.read(self.fd, 65536).decode(errors="replace")
             except OSError:  # the other side is closed
                 break
         return self.process.wait(PATIENCE_S)

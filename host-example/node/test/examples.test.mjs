@@ -93,6 +93,8 @@ test("two chats meet by ticket, talk, list each other and leave", async (t) => {
   await Promise.all([anna.until(/is connected to you/), bert.until(/is connected to you/)]);
   anna.say("grüß dich 😀");
   await bert.until(/^Änne {2}grüß dich 😀$/m);
+  anna.say("\u{1fa77}\u{1f468}\u200d\u{1f469}\u202e!\r");
+  await bert.until(/ {2}\u{1fa77}\u{1f468}\u200d\u{1f469} !\n/u);
   bert.say("back at you");
   await anna.until(/^Bert {2}back at you$/m);
   anna.say("/peers");
@@ -128,9 +130,9 @@ test("a line typed before anybody is there is kept for the first who comes", asy
 
 test("what is piped in before it is ready counts, its end too", async (t) => {
   const hasty = chat(t, "hasty", "--local");
-  hasty.child.stdin.end("is anybody there?\n");
-  assert.equal(await hasty.exit, 0, hasty.text);
-  assert.match(hasty.text, /waiting for somebody/);
+  hasty.child.stdin.end(Buffer.from("caf\xe9\r\n\r\nis anybody there?\r\n", "latin1"));
+  assert.equal(await hasty.exit, 1, hasty.text);
+  assert.match(hasty.text, /is not UTF-8.*waiting for somebody.*not delivered: 1 of your lines/s);
 });
 
 test("text of others cannot steer the terminal", async (t) => {

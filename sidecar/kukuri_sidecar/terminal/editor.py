@@ -8,13 +8,13 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 from prompt_toolkit import PromptSession
 
 PROMPT = "› "
+RESET_SCREEN_MODES = b"\x1b[?2004l\x1b[?25h"  # This ends bracketed paste and shows the cursor.
 CTRL_Z = "\x1a"  # On Windows, a line with only this character ends the input.
-EXIT_TERMINATED = 128 + signal.SIGTERM
 
 
 class LineEditor:
@@ -35,9 +35,16 @@ class LineEditor:
     @contextmanager
     def reading(self) -> Iterator[Iterator[str]]:
         """Keep the terminal in raw mode during the ``with`` block, and provide the typed lines."""
-        # The default action of SIGTERM would leave the terminal in raw mode.
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_TERMINATED))
-        with asyncio.Runner() as runner, self._session.input.raw_mode():
+        with ExitStack() as raw_mode, asyncio.Runner() as runner:
+
+            def restore_and_terminate(*_: object) -> None:
+                raw_mode.close()
+                os.write(sys.stdout.fileno(), RESET_SCREEN_MODES)
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.raise_signal(signal.SIGTERM)
+
+            signal.signal(signal.SIGTERM, restore_and_terminate)
+            raw_mode.enter_context(self._session.input.raw_mode())
             with self._lock:
                 self._loop = runner.get_loop()
             try:

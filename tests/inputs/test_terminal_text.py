@@ -1,0 +1,213 @@
+"""Piped bytes, arguments and displayed text: as tables in this process, then through the command line."""
+
+import json
+import locale
+import os
+import re
+import subprocess
+import sys
+import unicodedata
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from blake3 import blake3
+
+from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text, split_lines
+from kukuri_sidecar.terminal.outbox import CAUSES, NOBODY, ChatOutbox
+from kukuri_sidecar.terminal.screen import plain
+from peers.sidecar import command
+from terminal.test_commands import ENV, PATIENCE_S
+
+HELLO = "\u3053\u3093\u306b\u3061\u306f\u8868\u2460"
+HELLO_CP932 = bytes.fromhex("82b1 82f1 82c9 82bf 82cd 955c 8740")
+UP = "\u4e0a\U0001fa77"  # In UTF-16, the first character contains the byte of a line feed.
+AS_WRITTEN = [
+    "\U0001fa77",
+    "\U0001f468\u200d\U0001f469\u200d\U0001f467",
+    "\u0645\u06cc\u200c\u062e\u0648\u0627\u0647\u0645",
+    "\U0001f1ef\U0001f1f5",
+    "\U0001f3f3\ufe0f\u200d\U0001f308",
+    "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f",
+    "a\u3000b\xa0c\xadd",
+]
+DECODED = [
+    ("UTF-8", b"", []),
+    ("UTF-8", b"a\r\n\r\nb\rc\nd", ["a", "", "b", "c", "d"]),
+    ("UTF-8", b"\xef\xbb\xbfa\n\xef\xbb\xbfb\r", ["a", "b"]),
+    ("ISO-8859-1", b"gr\xfc\xdf\n", ["gr\xfc\xdf"]),
+    ("ISO-8859-1", b"\xff", ["\xff"]),
+    ("WINDOWS-31J", HELLO_CP932 + b"\r\n" + HELLO.encode(), [HELLO, HELLO]),
+    *(
+        ("cp932", f"\ufeff{UP}\r\n{HELLO}".encode(encoding), [UP, HELLO])
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+    ),
+]
+REFUSED = [
+    ("UTF-8", HELLO_CP932, "is not UTF-8"),
+    ("ANSI_X3.4-1968", b"gr\xfc\xdf", "is not UTF-8"),
+    ("ARMSCII-8", b"\xfc", "is not UTF-8"),
+    ("cp932", b"\x82\n", "neither UTF-8 nor cp932"),
+    ("cp932", f"{HELLO}\n".encode("utf-16-le"), "UTF-16 without a BOM"),
+    ("UTF-8", b"\xff\xfea\0b", "damaged UTF-16"),
+]
+
+
+@pytest.mark.parametrize(("encoding", "data", "lines"), DECODED)
+def test_decoded(encoding: str, data: bytes, lines: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(locale, "getencoding", lambda: encoding)
+    for chunks in ([data], [bytes([byte]) for byte in data]):
+        assert [decode_text(line, "it") for line in split_lines(chunks)] == lines
+
+
+@pytest.mark.parametrize(("encoding", "data", "cause"), REFUSED)
+def test_refused(encoding: str, data: bytes, cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(locale, "getencoding", lambda: encoding)
+    with pytest.raises(UnusableInput, match=cause):
+        decode_text(next(split_lines([data])), "it")
+
+
+def test_of_all_code_points_only_controls_and_separators_are_replaced() -> None:
+    directions = {"LRE", "RLE", "LRO", "RLO", "PDF", "LRI", "RLI", "FSI", "PDI"}
+    everything = "".join(map(chr, range(sys.maxunicode + 1)))
+    replaced = {char for char, shown in zip(everything, plain(everything), strict=True) if char != shown}
+    assert replaced == {*"\u061c\u200e\u200f"} | {
+        char
+        for char in everything
+        if unicodedata.category(char) in ("Cc", "Cs", "Zl", "Zp")
+        or unicodedata.bidirectional(char) in directions
+    }
+
+
+@pytest.mark.parametrize("state", ["acked", *CAUSES])
+def test_a_lost_line_is_reported_once(state: str) -> None:
+    said: list[str] = []
+    outbox = ChatOutbox(said.append)
+    outbox.on_event({"type": "topic.neighbor_up"})
+    outbox.warn_if_alone()
+    outbox.on_sent("a")
+    outbox.on_event({"type": "topic.published", "message_id": "a", "state": state})
+    outbox.wait()
+    outbox.close()
+    assert said == ([] if state == "acked" else [f"1 line was not delivered: {CAUSES[state]}"])
+    assert outbox.has_loss == (state != "acked")
+
+
+def test_lines_that_nobody_came_for_share_one_sentence() -> None:
+    said: list[str] = []
+    outbox = ChatOutbox(said.append)
+    outbox.warn_if_alone()
+    outbox.on_sent("a")
+    outbox.on_sent("b")
+    outbox.wait(0)
+    outbox.close()
+    assert said == [NOBODY, f"2 lines were not delivered: {NOBODY}"]
+
+
+# --- the command line ------------------------------------------------------------------------------------
+
+
+def run(*arguments: str | bytes, data: bytes = b"", **env: str) -> tuple[int, str, list[str]]:
+    """Return the exit code, stdout, and the lines of stderr."""
+    line, env = [*command(frozen=True), *arguments], {**ENV, "LC_ALL": "C.UTF-8", **env}
+    done = subprocess.run(line, input=data, capture_output=True, timeout=2 * PATIENCE_S, env=env)
+    return done.returncode, done.stdout.decode(), done.stderr.decode().splitlines()
+
+
+class Listener:
+    """A running ``chat`` in the topic HELLO."""
+
+    def __init__(self, output: Iterator[bytes]) -> None:
+        self._lines = (line.decode().removesuffix("\n").removesuffix("\r") for line in output)
+        self.ticket = next(line for line in self._lines if "--peer" in line).split()[-1]
+
+    def hears(self, name: str, *texts: str) -> None:
+        said = (line for line in self._lines if line.startswith(name))
+        assert sorted(next(said) for _ in texts) == sorted(f"{name}  {text}" for text in texts)
+
+
+@pytest.fixture(scope="module")
+def listener() -> Iterator[Listener]:
+    line, env = [*command(frozen=True), "chat", HELLO], {**ENV, "LC_ALL": "C.UTF-8"}
+    with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env) as process:
+        assert process.stdout
+        yield Listener(process.stdout)
+
+
+@pytest.mark.e2e
+def test_utf16_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
+    data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-16")
+    code, _, errors = run("chat", HELLO, "--name", "ann", "--peer", listener.ticket, data=data)
+    assert (code, errors) == (0, [])
+    listener.hears("ann", UP, *AS_WRITTEN, "a b c d")
+
+
+@pytest.mark.e2e
+def test_cp932_is_decoded_by_the_locale(listener: Listener, tmp_path: Path) -> None:
+    name = "ja_JP.CP932"
+    subprocess.run(["localedef", "-i", "C", "-f", "WINDOWS-31J", tmp_path / name], check=True)
+    line = ("chat", HELLO_CP932, "--name", HELLO_CP932, "--peer", listener.ticket)
+    code, _, errors = run(*line, data=b"\x82\r\n" + HELLO_CP932 + b"\r\n", LOCPATH=str(tmp_path), LC_ALL=name)
+    assert (code, errors) == (1, ["not sent: line 1 is neither UTF-8 nor cp932; convert it to UTF-8"])
+    listener.hears(HELLO, HELLO)
+
+
+@pytest.mark.e2e
+def test_each_line_that_is_not_sent_has_a_sentence_and_the_exit_code_is_1() -> None:
+    data = b"\n".join([b"x" * (1 << 20), b"x" * 100_000, b"x" * 100_000 + b"\0"])
+    code, output, errors = run("chat", "garden", "--json", data=data)
+    assert code == 1
+    assert [line.partition(":")[0] for line in errors] == ["not sent"] * 3
+    assert all(json.loads(line)["type"] for line in output.splitlines())
+
+
+@pytest.mark.e2e
+@pytest.mark.long
+def test_30_s_without_anybody_end_with_a_sentence() -> None:
+    code, _, errors = run("chat", "garden", data=b"hello\nanybody?\n")
+    assert (code, errors) == (1, [f"2 lines were not delivered: {NOBODY}"])
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    "words", ["chat", "doctor --topic", "chat x --name", "chat x --peer", "chat x --data-dir"]
+)
+def test_an_argument_of_raw_bytes_is_refused_in_one_line(words: str, tmp_path: Path) -> None:
+    code, _, [error] = run(*words.split(), os.fsencode(tmp_path) + b"/caf\xe9")
+    assert code == 2
+    assert "is not UTF-8" in error
+
+
+@pytest.mark.e2e
+def test_blank_arguments_are_refused() -> None:
+    assert run("chat", "\u3000") == (2, "", ["kukuri-sidecar chat: the topic name is blank"])
+    assert run("chat", "x", "--data-dir=") == (
+        2,
+        "",
+        ["kukuri-sidecar chat: --data-dir is empty; name a folder"],
+    )
+
+
+@pytest.mark.e2e
+def test_a_topic_name_is_tidied_unless_exact() -> None:
+    typed, tidy = "cafe\u0301\u3000", "caf\xe9"
+    _, output, [note] = run("chat", typed)
+    assert re.fullmatch(f'topic "{tidy}": removed spaces.*NFC.*--exact keeps it as typed', note)
+    assert f"topic id {blake3(tidy.encode()).hexdigest()[:10]}" in output
+    _, output, notes = run("chat", typed, "--exact")
+    assert f"topic id {blake3(typed.encode()).hexdigest()[:10]}" in output
+    assert note not in notes
+    _, output, notes = run("watch", "--topic", typed, "--json", "--seconds", "1")
+    assert (json.loads(output.splitlines()[0])["topics"][0]["name"], notes) == (tidy, [note])
+    # The invalid peer ends ``doctor`` before its checks, which take ten seconds.
+    assert run("doctor", "--topic", typed, "--peer", "x")[2][0] == note
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize("words", ["chat x", "watch", "doctor", "resolve x"])
+def test_a_sidecar_that_does_not_start_is_quoted_with_its_exit_code(words: str, tmp_path: Path) -> None:
+    config = ("--config", str(tmp_path / "missing.json"))
+    code, _, [quoted, own] = run(*words.split(), *config)
+    assert (code, "", [quoted]) == run(*config)
+    assert "missing.json" in quoted
+    assert "the sidecar ended with exit code 2" in own
