@@ -11,7 +11,8 @@ from terminal.test_commands import terminal
 
 pytestmark = pytest.mark.e2e
 GARDEN = "\u5ead"
-LEFT, BACKSPACE, CTRL_C, CTRL_D = "\x1b[D", "\x7f", "\x03", "\x04"
+LEFT = "\x02"  # This is Ctrl-B, because arrow keys do not reach the editor under Wine.
+BACKSPACE, CTRL_C, CTRL_D = "\x7f", "\x03", "\x04"
 
 
 def chat(*arguments: str):

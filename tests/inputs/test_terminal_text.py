@@ -115,7 +115,7 @@ def run(*arguments: str | bytes, data: bytes = b"", **env: str) -> tuple[int, st
 
 
 class Listener:
-    """A running ``chat`` in the topic HELLO."""
+    """A running ``chat`` in the topic "garden"."""
 
     def __init__(self, output: Iterator[bytes]) -> None:
         self._lines = (line.decode().removesuffix("\n").removesuffix("\r") for line in output)
@@ -128,7 +128,7 @@ class Listener:
 
 @pytest.fixture(scope="module")
 def listener() -> Iterator[Listener]:
-    line, env = [*command(frozen=True), "chat", HELLO], {**ENV, "LC_ALL": "C.UTF-8"}
+    line, env = [*command(frozen=True), "chat", "garden"], {**ENV, "LC_ALL": "C.UTF-8"}
     with subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env) as process:
         assert process.stdout
         yield Listener(process.stdout)
@@ -137,19 +137,30 @@ def listener() -> Iterator[Listener]:
 @pytest.mark.e2e
 def test_utf16_with_crlf_and_empty_lines_is_shown_as_written(listener: Listener) -> None:
     data = "\r\n".join(["", " ", UP, "", *AS_WRITTEN, "a\u202eb\x1bc\u2028d", ""]).encode("utf-16")
-    code, _, errors = run("chat", HELLO, "--name", "ann", "--peer", listener.ticket, data=data)
+    code, _, errors = run("chat", "garden", "--name", "ann", "--peer", listener.ticket, data=data)
     assert (code, errors) == (0, [])
     listener.hears("ann", UP, *AS_WRITTEN, "a b c d")
 
 
+@pytest.fixture(scope="module")
+def japanese(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """Return the environment of a locale with the encoding CP932."""
+    path = tmp_path_factory.mktemp("locales") / "ja_JP.CP932"
+    subprocess.run(["localedef", "-i", "C", "-f", "WINDOWS-31J", path], check=True)
+    return {"LOCPATH": str(path.parent), "LC_ALL": path.name}
+
+
 @pytest.mark.e2e
-def test_cp932_is_decoded_by_the_locale(listener: Listener, tmp_path: Path) -> None:
-    name = "ja_JP.CP932"
-    subprocess.run(["localedef", "-i", "C", "-f", "WINDOWS-31J", tmp_path / name], check=True)
-    line = ("chat", HELLO_CP932, "--name", HELLO_CP932, "--peer", listener.ticket)
-    code, _, errors = run(*line, data=b"\x82\r\n" + HELLO_CP932 + b"\r\n", LOCPATH=str(tmp_path), LC_ALL=name)
+def test_a_topic_name_in_cp932_is_decoded_by_the_locale(japanese: dict[str, str]) -> None:
+    assert run("chat", HELLO_CP932, **japanese)[1].startswith(f"{HELLO}  topic id")
+
+
+@pytest.mark.e2e
+def test_piped_cp932_is_decoded_by_the_locale(listener: Listener, japanese: dict[str, str]) -> None:
+    line = ("chat", "garden", "--name", "bob", "--peer", listener.ticket)
+    code, _, errors = run(*line, data=b"\x82\r\n" + HELLO_CP932 + b"\r\n", **japanese)
     assert (code, errors) == (1, ["not sent: line 1 is neither UTF-8 nor cp932; convert it to UTF-8"])
-    listener.hears(HELLO, HELLO)
+    listener.hears("bob", HELLO)
 
 
 @pytest.mark.e2e
@@ -203,11 +214,14 @@ def test_a_topic_name_is_tidied_unless_exact() -> None:
     assert run("doctor", "--topic", typed, "--peer", "x")[2][0] == note
 
 
-@pytest.mark.e2e
-@pytest.mark.parametrize("words", ["chat x", "watch", "doctor", "resolve x"])
+@pytest.mark.parametrize("words", ["chat x", "watch", "doctor", "resolve " + "0" * 64])
 def test_a_sidecar_that_does_not_start_is_quoted_with_its_exit_code(words: str, tmp_path: Path) -> None:
-    config = ("--config", str(tmp_path / "missing.json"))
-    code, _, [quoted, own] = run(*words.split(), *config)
-    assert (code, "", [quoted]) == run(*config)
-    assert "missing.json" in quoted
+    """Only the command can read this configuration, because its child does not inherit the descriptor."""
+    (tmp_path / "app.json").write_text("{}")
+    script = f'"$0" -m kukuri_sidecar {words} --config /dev/fd/9 9<app.json </dev/null'
+    line = ["sh", "-c", script, sys.executable]
+    done = subprocess.run(line, capture_output=True, text=True, timeout=PATIENCE_S, env=ENV, cwd=tmp_path)
+    quoted, own = done.stderr.splitlines()
+    assert re.match("kukuri-sidecar: .*/dev/fd/9", quoted)
     assert "the sidecar ended with exit code 2" in own
+    assert done.returncode == 2

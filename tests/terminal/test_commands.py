@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import termios
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -49,7 +50,7 @@ def test_every_check_has_a_title() -> None:
 
 
 class Terminal:
-    """A program on a pseudo terminal of 100 columns."""
+    """A program on a pseudo terminal."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", fd: int) -> None:
         self.process, self.fd, self.seen = process, fd, ""
@@ -78,6 +79,7 @@ class Terminal:
 @contextmanager
 def terminal(*arguments: str, program: Sequence[str] = (), **env: str) -> Iterator[Terminal]:
     ours, theirs = pty.openpty()
+    termios.tcsetwinsize(ours, (30, 200))  # Wine would insert a line break into a ticket at 80 columns.
     size = {"COLUMNS": "100", "LINES": "30"}
     line = [*(program or command()), *arguments]
     with subprocess.Popen(
