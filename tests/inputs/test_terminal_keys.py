@@ -34,8 +34,6 @@ def test_a_half_typed_line_survives_an_incoming_message() -> None:
 def test_ctrl_c_counts_the_pasted_lines_that_still_wait() -> None:
     with chat() as ann:
         ann.until(TICKET)
-        ann.type("!")
-        ann.until("(?s)\u203a.*!")  # Wine enters raw mode only when the editor starts to read.
         ann.type(f"\x1b[200~one\r\n\r\ntwo\x1b[201~\r{CTRL_C}")
         assert ann.end() == 1
         assert "2 lines were not delivered" in ann.seen
