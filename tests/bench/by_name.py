@@ -36,7 +36,7 @@ GAPS_S = (240, 60, 35, 5)
 LIMIT_S = 10.0
 AWAY_S = 100
 SWARM = 5  # more than the roster lists
-SETTLE_S, QUIET_S = 60.0, 120.0
+SETTLE_S, QUIET_S = 120.0, 120.0
 VERSIONS = ("ours", "released")
 
 
@@ -175,6 +175,17 @@ async def apart() -> list[Row]:
             value = f"{before[0]:.0f}, then {queries:.0f} a minute in {lookups:.1f} look-ups"
             rows.append(Row(f"DHT queries, home x {router}, {version}", value))
 
+    async def third(label: str, version: str, config: Json) -> None:
+        async with (
+            pairs.meet(("ours",) * 2, ("home",) * 2, config) as (_, one, _),
+            pairs.start(version, "home") as newcomer,
+        ):
+            await anyio.sleep(SETTLE_S)
+            began = time.perf_counter()
+            await enter(newcomer, config, f"topic {one.process.pid}")
+            await newcomer.wait("topic.state", AWAY_S, state="joined")
+            rows.append(Row(f"third home, {label}", f"joined after {time.perf_counter() - began:.1f} s"))
+
     async with internet(rtt_s=RTT_S, nodes=DHT_NODES) as (net, config), anyio.create_task_group() as tasks:
         pairs = Pairs(net)
         for gap_s in GAPS_S:
@@ -186,6 +197,7 @@ async def apart() -> list[Row]:
         tasks.start_soon(homes, "ours and released", VERSIONS, config, GAPS_S[1])
         for version in VERSIONS:
             tasks.start_soon(quiet, version, "symmetric")
+            tasks.start_soon(third, version, version, config)
             tasks.start_soon(returning, version, version, config)
         tasks.start_soon(returning, "ours without a relay", "ours", {**config, "relay": {"urls": []}})
         tasks.start_soon(swarm)

@@ -40,6 +40,8 @@ class DhtNet:
     def __init__(self, tasks: TaskGroup, timer_queue: TimerQueue, rng: Random) -> None:
         self.carried: list[Carried] = []
         self.is_up = True
+        # These hosts are behind a symmetric NAT: their source port depends on destination and time.
+        self.symmetric: list[str] = []
         self._tasks, self._timer_queue, self._rng = tasks, timer_queue, rng
         self._services: dict[SocketAddr, Dht] = {}
         self._scopes: dict[Dht, anyio.CancelScope] = {}
@@ -85,6 +87,10 @@ class DhtNet:
         for data, address in datagrams:
             to = SocketAddr(*address)
             sender = next(own for own in bound if own.is_ipv6 is to.is_ipv6)
+            if sender.host in self.symmetric:
+                port = Random(f"{to} {anyio.current_time() // 60}").randrange(5000, 65000)
+                service, sender = self._services[sender], SocketAddr(sender.host, port)
+                self._services[sender] = service
             self.carried.append(Carried(anyio.current_time(), sender, to, decode(data)))
             if self.is_up and to in self._services:
                 at = anyio.current_time() + LATENCY_S

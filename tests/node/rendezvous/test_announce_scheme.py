@@ -15,6 +15,7 @@ from kukuri_sidecar.node.rendezvous.announce_scheme import (
     CALM_NEIGHBORS,
     EAGER_INTERVAL_S,
     JITTER,
+    QUIET_INTERVAL_S,
     AnnounceScheme,
 )
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
@@ -48,6 +49,7 @@ class Member:
             port=address.port,
             forwarded=lambda: self.forwarded,
             neighbors=lambda: self.neighbors,
+            has_relay=lambda: False,
             rng=rng,
             wall_ms=lambda: round(self.clock_s * 1000),
             counters=RendezvousCounters(),
@@ -138,7 +140,7 @@ async def test_a_record_is_renewed_before_it_lapses_and_not_much_sooner(rng: Ran
 
 @pytest.mark.parametrize(
     ("neighbors", "pause_s"),
-    [(0, EAGER_INTERVAL_S), (CALM_NEIGHBORS - 1, EAGER_INTERVAL_S), (3, CALM_INTERVAL_S)],
+    [(0, EAGER_INTERVAL_S), (CALM_NEIGHBORS - 1, QUIET_INTERVAL_S), (3, CALM_INTERVAL_S)],
 )
 async def test_who_has_neighbours_looks_less_often(rng: Random, neighbors: int, pause_s: float) -> None:
     member = Member(Network(), A, rng, clock_s=BORDER_S + 2 * HOUR_S)

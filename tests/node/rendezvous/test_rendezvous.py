@@ -202,7 +202,7 @@ async def test_a_plan_that_changes_before_the_node_runs_is_the_one_that_counts(r
 
 
 async def test_in_another_network_a_member_announces_itself_at_once(rng: Random) -> None:
-    """It must not wait until the old announcement is due for renewal, which takes a quarter of an hour."""
+    """It must not wait until the old announcement is due for renewal."""
     world = World(rng)
     async with world.running():
         world.join()

@@ -137,6 +137,20 @@ async def test_a_displaced_member_returns_unless_a_neighbour_is_listed(
         assert (settled.id in newcomer.found) is not has_listed_neighbor
 
 
+async def test_a_displaced_member_returns_when_its_listed_neighbour_has_left(rng: Random) -> None:
+    async with topic(rng) as (_, join):
+        settled = join()
+        for _ in range(MAX_MEMBERS):
+            await anyio.sleep(10)
+            settled.neighbors = [EndpointId(b"n" * 32), join().id]
+        await anyio.sleep(10)
+        await settled.after_a_silent_address()
+        settled.neighbors.pop()
+        settled.roster.unanswered(False)
+        await anyio.sleep(10)
+        assert settled.id in await join(has_relay=False).after_a_silent_address()
+
+
 async def test_it_is_written_after_an_outage_and_over_nonsense(rng: Random) -> None:
     async with topic(rng) as (dht, join):
         dht.store(sign_item(roster_keys(TOPIC, None, EPOCH).owner, b"i1e", 1 << 60))

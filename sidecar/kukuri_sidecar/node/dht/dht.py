@@ -146,14 +146,18 @@ class Dht:
         self._arm_all()
 
     @asynccontextmanager
-    async def lookup(self, make: Callable[[LookupId], Command]) -> AsyncIterator[AsyncIterator[Finding]]:
+    async def lookup(
+        self, make: Callable[[LookupId], Command], *, ipv6: bool | None = None
+    ) -> AsyncIterator[AsyncIterator[Finding]]:
         """Run the lookup built by ``make`` in each address family; leaving the block cancels it.
 
-        The iterator yields results as they arrive, and ends after one LookupFinished per family.
+        The iterator yields results as they arrive, and ends after one LookupFinished per family. ``ipv6``
+        restricts the lookup to IPv6 (True) or IPv4 (False).
         """
         running: dict[LookupId, bool] = {}
-        findings = Findings(len(self._cores))
-        for is_v6 in self._cores:
+        families = [is_v6 for is_v6 in self._cores if ipv6 in (None, is_v6)]
+        findings = Findings(len(families))
+        for is_v6 in families:
             lookup = LookupId(self._next_lookup)
             self._next_lookup += 1
             running[lookup] = is_v6

@@ -2,13 +2,18 @@
 
 This is an announce_peer of BEP 5. It is sent from the QUIC socket, so the DHT returns a dialable QUIC
 address. Anyone may announce any address, so a candidate counts only after the handshake.
+
+A newcomer runs full lookups. After that it polls: it sends one query to one of the nodes closest to the
+infohash. Every member announces to all of these nodes, so one answer is enough.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncGenerator, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, aclosing
 from functools import partial
+from math import inf
 
 import anyio
 
@@ -16,22 +21,31 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.dht.distance import key_of
 from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers, LookupFinished, LookupId, PeersFound
 from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target, TopicId
 from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
 # We repeat our announce at this interval, because DHT nodes forget it after 30 minutes.
-ANNOUNCE_INTERVAL_S = 15 * 60.0
+ANNOUNCE_INTERVAL_S = 25 * 60.0
 # Pauses between the first DHT lookups after joining a topic. The immediate repeat finds a peer that announced
 # itself during our first lookup. The later repeats find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
-# Pause between lookups while the topic has fewer than CALM_NEIGHBORS neighbours.
+# Pause between DHT polls while we have no neighbour, so that we dial a newcomer within 10 s.
 EAGER_INTERVAL_S = 8.0
-# Pause between lookups once the topic has CALM_NEIGHBORS neighbours. Lookups continue so that a partitioned
-# swarm heals within a minute.
+# A member with a relay polls less often after this long alone, because newcomers can dial it via the relay.
+EAGER_FOR_S = 300.0
+# Normal pause between DHT polls. We must dial a newcomer within the 30 s for which its NAT stays open to us.
+QUIET_INTERVAL_S = 25.0
+# Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. Polling continues so that a
+# partitioned swarm heals within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
+# An announce goes to the 8 closest DHT nodes. We poll only the closest few, because other members may
+# disagree with us about the rest.
+POLLED_NODES = 4
 JITTER = 0.2
 
 
@@ -47,6 +61,7 @@ class AnnounceScheme:
         port: int,
         forwarded: Callable[[], tuple[SocketAddr, ...]],
         neighbors: Callable[[], int],
+        has_relay: Callable[[], bool],
         rng: Rng,
         wall_ms: WallMs,
         counters: RendezvousCounters,
@@ -57,48 +72,111 @@ class AnnounceScheme:
         self._port = port
         self._forwarded = forwarded
         self._neighbors = neighbors
+        self._has_relay = has_relay
         self._rng = rng
         self._wall_ms = wall_ms
         self._counters = counters
+        # Key: an infohash that we have announced. Value: the time of the next announce.
+        self._renew_at: dict[Target, float] = {}
+        # The DHT nodes that we poll in turn, per address family. The key is True for IPv6.
+        self._polled: dict[bool, deque[NodeInfo]] = {}
+        self._polled_key: Target | None = None
+        self._alone_since = inf
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
         """Announce and look up the topic in the DHT until closed; yield each address found, even repeats."""
-        announced: dict[Target, float] = {}
-        first_pauses = iter(FIRST_PAUSES_S)
+        first_pauses = deque(FIRST_PAUSES_S)
         forwarded = self._forwarded()
+        is_newcomer = True
         while True:
             # If our port forwarding has changed, the announced port is stale and we must announce again.
             if forwarded != self._forwarded():
-                forwarded, announced = self._forwarded(), {}
-            now = anyio.current_time()
+                forwarded, self._renew_at = self._forwarded(), {}
             keys = self._keys()
-            # Look up all infohashes concurrently; two are valid around the time when the infohash rotates.
-            async with AsyncExitStack() as stack:
-                rounds = []
-                for key in keys:
-                    self._counters.lookups += 1
-                    due = now >= announced.get(key, -ANNOUNCE_INTERVAL_S) + ANNOUNCE_INTERVAL_S
-                    command = partial(self._announce, key) if due else partial(_get, key)
-                    rounds.append((key, await stack.enter_async_context(self._dht.lookup(command))))
-                for key, findings in rounds:
-                    is_stored = False
-                    async for finding in findings:
-                        match finding:
-                            case PeersFound(_, peers):
-                                for peer in peers:
-                                    yield peer
-                            case LookupFinished(_, report):
-                                is_stored |= report.write is not None and report.write.stored > 0
-                    # If no node stored the announce, it stays due and is repeated with the next lookup.
-                    if is_stored:
-                        self._counters.announces += 1
-                        announced[key] = now - ANNOUNCE_INTERVAL_S * JITTER * self._rng.random()
-            announced = {key: at for key, at in announced.items() if key in keys}
-            if self._neighbors() >= CALM_NEIGHBORS:
-                pause = CALM_INTERVAL_S
-            else:
-                pause = next(first_pauses, EAGER_INTERVAL_S)
-            await anyio.sleep(pause * (1 + JITTER * (self._rng.random() - 0.5)))
+            self._renew_at = {key: self._renew_at.get(key, -inf) for key in keys}
+            # Members announce under every valid infohash, so it is enough to poll the current epoch's.
+            current = keys[0]
+            wanted = [key for key in keys if is_newcomer or self._is_due(key)]
+            if current not in wanted:
+                for peer in await self._poll(current):
+                    yield peer
+                if not self._can_poll(current):
+                    wanted.insert(0, current)
+            async with aclosing(self._look_up(wanted, current)) as peers:
+                async for peer in peers:
+                    yield peer
+            is_newcomer = bool(first_pauses) and self._neighbors() < CALM_NEIGHBORS
+            pause_s = first_pauses.popleft() if is_newcomer else self._pause_s(current)
+            await anyio.sleep(pause_s * (1 + JITTER * (self._rng.random() - 0.5)))
+
+    def _pause_s(self, key: Target) -> float:
+        now, neighbors = anyio.current_time(), self._neighbors()
+        self._alone_since = inf if neighbors else min(self._alone_since, now)
+        if neighbors >= CALM_NEIGHBORS:
+            return CALM_INTERVAL_S
+        is_settled = neighbors or (self._has_relay() and now >= self._alone_since + EAGER_FOR_S)
+        return QUIET_INTERVAL_S if is_settled and not self._is_due(key) else EAGER_INTERVAL_S
+
+    def _is_due(self, key: Target) -> bool:
+        return anyio.current_time() >= self._renew_at[key]
+
+    def _can_poll(self, key: Target) -> bool:
+        return key == self._polled_key and bool(self._polled) and all(self._polled.values())
+
+    async def _poll(self, key: Target) -> list[SocketAddr]:
+        """Return the peers that one DHT node per address family stores under ``key``.
+
+        A working node returns at least our own address. If a node returns nothing, we drop it and query the
+        next node.
+        """
+        found: list[SocketAddr] = []
+        for is_v6, nodes in self._polled.items() if self._can_poll(key) else ():
+            while nodes:
+                node = nodes.popleft()
+                self._counters.lookups += 1
+                async with self._dht.lookup(partial(_get, key, only=node), ipv6=is_v6) as findings:
+                    peers = [
+                        peer async for one in findings if isinstance(one, PeersFound) for peer in one.peers
+                    ]
+                if peers:
+                    found += peers
+                    nodes.append(node)
+                    break
+        return found
+
+    async def _look_up(self, keys: list[Target], current: Target) -> AsyncGenerator[SocketAddr, None]:
+        """Look up the infohashes ``keys`` concurrently, renew due announces, and yield the peers found.
+
+        The lookup of ``current`` also selects the DHT nodes that we poll from now on.
+        """
+        if current in keys and (current != self._polled_key or self._is_due(current)):
+            self._polled_key, self._polled = current, {}
+        async with AsyncExitStack() as stack:
+            rounds = []
+            for key in keys:
+                self._counters.lookups += 1
+                command = partial(self._announce, key) if self._is_due(key) else partial(_get, key)
+                rounds.append((key, await stack.enter_async_context(self._dht.lookup(command))))
+            for key, findings in rounds:
+                is_stored = False
+                async for finding in findings:
+                    match finding:
+                        case PeersFound(_, peers):
+                            for peer in peers:
+                                yield peer
+                        case LookupFinished(_, report):
+                            is_stored |= report.write is not None and report.write.stored > 0
+                            if key == current and report.closest:
+                                self._select(key, report.closest)
+                # If no node stored the announce, it stays due and is repeated with the next lookup.
+                if is_stored:
+                    self._counters.announces += 1
+                    pause_s = ANNOUNCE_INTERVAL_S * (1 - JITTER * self._rng.random())
+                    self._renew_at[key] = anyio.current_time() + pause_s
+
+    def _select(self, key: Target, nodes: tuple[NodeInfo, ...]) -> None:
+        closest = sorted(nodes, key=lambda node: key_of(node.node_id) ^ key_of(key))
+        self._polled[nodes[0].addr.is_ipv6] = deque(closest[:POLLED_NODES])
 
     def _announce(self, key: Target, lookup: LookupId) -> AnnouncePeer:
         return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
@@ -108,5 +186,5 @@ class AnnounceScheme:
         return [announce_key(self._topic_id, self._secret, e) for e in epochs_at(self._wall_ms() / 1000)]
 
 
-def _get(key: Target, lookup: LookupId) -> GetPeers:
-    return GetPeers(lookup, key)
+def _get(key: Target, lookup: LookupId, only: NodeInfo | None = None) -> GetPeers:
+    return GetPeers(lookup, key, only=only)

@@ -79,7 +79,7 @@ class CandidateDialer:
     ) -> None:
         """Create the dialer for one topic.
 
-        ``unanswered`` is called after each dial timeout, with True if that is the address's first timeout.
+        ``unanswered`` is called after each dial timeout, with True if the address may belong to a newcomer.
         """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
@@ -198,8 +198,10 @@ class CandidateDialer:
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
+            # A symmetric NAT uses new ports for every announce, so a new port rarely means a new member.
+            is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
             self._silent[address] = timeouts + 1, anyio.current_time()
-            self._unanswered(not timeouts)
+            self._unanswered(is_new and not timeouts)
         except SidecarError:
             return
         else:

@@ -139,6 +139,9 @@ class Rendezvous(Service):
         for _, _, roster in self._running.values():
             roster.wake()
 
+    def _has_relay(self) -> bool:
+        return bool(self._local.data(self._context.config.publish.dht).relay_urls)
+
     def _own_ticket(self) -> str | None:
         return ticket_of(self._peers.own_id, self._local.data(self._context.config.publish.provider))
 
@@ -159,7 +162,7 @@ class Rendezvous(Service):
                 self._dht,
                 search,
                 self._context.secret.endpoint_id,
-                has_relay=lambda: bool(self._local.data(self._context.config.publish.dht).relay_urls),
+                has_relay=self._has_relay,
                 rng=self._context.rng,
                 wall_ms=self._context.wall_ms,
                 counters=self.counters,
@@ -215,6 +218,7 @@ class Rendezvous(Service):
             search.plan.secret,
             port=self._local.port(),
             forwarded=self._local.forwarded,
+            has_relay=self._has_relay,
             neighbors=lambda: len(search.neighbors()),
             rng=self._context.rng,
             wall_ms=self._context.wall_ms,

@@ -33,7 +33,7 @@ from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, rost
 
 # We rewrite the roster at this interval. The roster's DHT key rotates, and consecutive keys overlap for
 # longer than this, so we write under the new key before the old key expires.
-RENEW_S = 1_800.0
+RENEW_S = 3_600.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
 # Pauses between roster reads while we have no neighbour. They add up to more than 45 s, because an existing
@@ -72,11 +72,14 @@ class Roster:
         self._last_read_at = self._renew_at = -inf
         self._reread_at = inf
         self._failures = 0
+        self._last_neighbors: set[EndpointId] = set()
         self._news = anyio.Event()
 
     def unanswered(self, is_new: bool) -> None:
-        """Schedule a roster read after a dial timed out. ``is_new`` is True on an address's first timeout."""
-        if is_new:
+        """Schedule a roster read after a dial timeout. ``is_new`` means that the peer may be a newcomer."""
+        # A neighbour that has left may have been the only member of our swarm in the roster.
+        before, self._last_neighbors = self._last_neighbors, set(self._search.neighbors())
+        if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
             self._pauses = iter(REREAD_PAUSES_S)
         else:

@@ -349,7 +349,7 @@ class DhtClient:
         if lookup.is_exhaustive:
             distances = [candidate.distance for candidate in closest[: self.config.k]]
             self.size.observe(operation.task.target, distances)
-        if operation.id >= 0:
+        if operation.id >= 0 and not lookup.is_single_query:
             nodes = tuple(candidate.info for candidate in closest if candidate.info is not None)
             self.cache.put(operation.task.target, nodes, now)
         operation.writes = WriteRound()

@@ -163,7 +163,7 @@ class Engine:
             case PutImmutable():
                 task, goal = ValueTask(command), self._storing_goal()
             case GetPeers():
-                task = PeersTask(command)
+                task, goal.only = PeersTask(command), command.only
             case AnnouncePeer():
                 copies = max(self._config.k, self._config.announce_copies)
                 task, goal = PeersTask(command), self._reading_goal(copies)

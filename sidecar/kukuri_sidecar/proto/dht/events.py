@@ -119,6 +119,8 @@ class GetPeers(Struct, frozen=True):
     lookup: LookupId
     info_hash: Target
     policy: Policy = Policy.COMPLETE
+    only: NodeInfo | None = None
+    """If set, a single query goes to this node, and no iterative look-up runs."""
 
 
 class AnnouncePeer(Struct, frozen=True):

@@ -73,7 +73,7 @@ class Candidate:
 class Goal:
     """Conditions that end a look-up."""
 
-    __slots__ = ("beyond", "k", "max_k", "max_questions", "regions")
+    __slots__ = ("beyond", "k", "max_k", "max_questions", "only", "regions")
 
     def __init__(
         self,
@@ -83,6 +83,7 @@ class Goal:
         max_k: int = 0,
         beyond: int = 0,
         regions: int = 0,
+        only: NodeInfo | None = None,
     ) -> None:
         self.k = k
         self.max_questions = max_questions
@@ -96,6 +97,8 @@ class Goal:
         """
         self.regions = regions
         """The look-up continues until nodes in this many different /6 networks have answered."""
+        self.only = only
+        """If set, the look-up queries this node and no other."""
 
 
 class Lookup:
@@ -124,14 +127,21 @@ class Lookup:
         self.is_done = False
         self.wake_at = inf
         """Earliest time at which a query delayed by the rate limits may be sent."""
+        if goal.only:
+            self.add(goal.only)
 
     def __len__(self) -> int:
         return len(self._order)
 
     @property
+    def is_single_query(self) -> bool:
+        """Whether the look-up queries one given node instead of searching for the closest nodes."""
+        return self._goal.only is not None
+
+    @property
     def is_exhaustive(self) -> bool:
         """Whether the look-up found the closest nodes before it reached its query limit."""
-        return self.questions < self._goal.max_questions
+        return not self.is_single_query and self.questions < self._goal.max_questions
 
     # --- candidates ------------------------------------------------------------------------------------
 
@@ -146,7 +156,7 @@ class Lookup:
 
     def _add(self, candidate: Candidate) -> None:
         addr = candidate.addr
-        if addr in self._addrs or not addr.port:
+        if addr in self._addrs or not addr.port or self._goal.only not in (None, candidate.info):
             return
         if self._one_per_network and not is_local(addr.host):
             candidate.network = network_of(addr.host)
