@@ -48,7 +48,7 @@ def relay_key(url: str) -> str:
 
 
 def distinct_relays(urls: Iterable[str]) -> tuple[str, ...]:
-    """Deduplicate relay URLs by their canonical form, keeping the first of each as it was written."""
+    """Remove URLs that name the same relay as an earlier URL. The remaining URLs keep their spelling."""
     first: dict[str, str] = {}
     for url in urls:
         first.setdefault(relay_key(url), url)

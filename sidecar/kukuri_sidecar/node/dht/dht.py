@@ -184,7 +184,7 @@ class Dht:
 
     @property
     def silent_hosts(self) -> set[str]:
-        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
+        """A sample of the IP addresses that failed to answer a query. Any DHT response clears the sample."""
         return {host for core in self._cores.values() for host in core.silent_hosts}
 
     def status(self) -> dict[bool, DhtStatus]:
@@ -212,7 +212,7 @@ class Dht:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return name -> (used, limit) for each DHT limit, taking the higher usage of IPv4 and IPv6."""
+        """Return (usage, limit) for each named DHT limit. Usage is the maximum of IPv4 and IPv6."""
         levels: dict[str, tuple[int, int]] = {}
         for status in self.status().values():
             for name, level in status.fill.items():
@@ -233,14 +233,14 @@ class Dht:
 
     @property
     def observable(self) -> tuple[str, ...]:
-        """English sentences on what our use of the DHT reveals to others, for ``privacy.describe``."""
+        """Sentences for the privacy report that say what our DHT traffic reveals to others."""
         names = [host.host for host in self._hosts if not is_ip_literal(host)]
         asked = (f"name servers see that we look up {', '.join(names)}",) if names else ()
         return ("DHT nodes see our IP address and UDP port and the keys we look up", *asked)
 
     @property
     def public_addresses(self) -> tuple[SocketAddr, ...]:
-        """Our public addresses as reported by DHT nodes, except where the reports disagree on the port."""
+        """Our public addresses as DHT nodes see them. An address is omitted if they see different ports."""
         return tuple(SocketAddr(host, port) for host, port in self._public.values() if port is not None)
 
     @property

@@ -56,7 +56,7 @@ class DhtService(Service):
         return self.dht.fill()
 
     def observable(self) -> Sequence[str]:
-        """Return English sentences on what our use of the DHT reveals to DHT nodes and DNS servers."""
+        """Describe what our DHT traffic reveals to DHT nodes and DNS servers."""
         return self.dht.observable if self.dht.is_on else ()
 
     def _sockets(self) -> Sequence[SocketAddr]:

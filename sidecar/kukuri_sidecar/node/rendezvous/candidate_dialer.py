@@ -41,8 +41,8 @@ MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-# Minimum pause before each of the first FIRST_REDIALS redials of an address. The actual pause is up to 10 s
-# longer, because a redial waits until a DHT lookup returns the address again.
+# Minimum pause before each early redial of an address. The actual pause is longer, because we redial only
+# when the DHT returns the address again.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
 # One IP address may be redialled this many times per ASK_AGAIN_S, whatever the port (a token bucket).
@@ -59,7 +59,7 @@ class CandidateListener(Protocol):
         """Return whether the peer is our neighbour in the topic."""
 
     def asked_in_vain(self, peer: EndpointId) -> None:
-        """Give up on a peer that was sent a trial gossip Join, unless it has become a neighbour."""
+        """Forget a peer that has not answered our gossip Join. Does nothing if the peer is a neighbour."""
 
 
 class CandidateDialer:
@@ -89,12 +89,12 @@ class CandidateDialer:
         self._own_addresses = own_addresses
         self._emit = emit
         self._counters = counters
-        # Maps each tried candidate to the time when it may be tried again, earliest first.
+        # Key: a candidate that we have tried. Value: when we may try it again. The earliest time comes first.
         self._asked: dict[Candidate, float] = {}
-        # Number of addresses in ``_asked`` for each IP address.
+        # Number of recently dialled ports per IP address.
         self._per_host: Counter[str] = Counter()
         self._waiting: dict[SocketAddr, None] = {}
-        # Maps each unresponsive address to (consecutive dial timeouts, time of the last timeout).
+        # Key: an unresponsive address. Value: (consecutive dial timeouts, time of the last timeout).
         self._silent: dict[SocketAddr, tuple[int, float]] = {}
         self._redials = BucketPerKey(REDIALS_PER_HOST / ASK_AGAIN_S, REDIALS_PER_HOST, MAX_REMEMBERED)
         self._dialling = 0

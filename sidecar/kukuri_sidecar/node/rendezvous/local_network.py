@@ -43,7 +43,7 @@ class LocalNetworkRendezvous:
         self._timer_queue = timer_queue
         self._searches: dict[TopicId, TopicSearch] = {}
         self._here: dict[EndpointId, tuple[Discovered, tuple[bytes, ...] | None]] = {}
-        # Maps each plain iroh node that we probed with a Join to the time when it may be probed again.
+        # Key: an iroh node that we have probed with a gossip Join. Value: when we may probe it again.
         self._guessed: dict[EndpointId, float] = {}
 
     # --- methods called by the rendezvous service ------------------------------------------------------
@@ -99,7 +99,7 @@ class LocalNetworkRendezvous:
     # --- internal --------------------------------------------------------------------------------------
 
     def _match(self, endpoint_id: EndpointId, searches: list[TopicSearch]) -> bool:
-        """Offer the endpoint to each topic whose tag it advertises; return whether any topic matched."""
+        """Report the endpoint as a member of each topic that it advertises; return whether any matched."""
         discovered, tags = self._here[endpoint_id]
         shared = [
             search
@@ -129,7 +129,7 @@ class LocalNetworkRendezvous:
             self._timer_queue.set("guess nearby", anyio.current_time() + pause_s, self._guess)
 
     def _guess(self, now: float) -> None:
-        """Send a trial Join for each topic without neighbours to a few LAN nodes whose topics are unknown."""
+        """Probe a few iroh nodes on the LAN by sending them a Join for each topic that has no neighbours."""
         lonely = [search for search in self._searches.values() if not search.neighbors()]
         self._guessed = {peer: at for peer, at in self._guessed.items() if now < at and peer in self._here}
         plain = [peer for peer, (_, tags) in self._here.items() if tags is None and peer not in self._guessed]

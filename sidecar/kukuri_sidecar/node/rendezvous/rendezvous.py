@@ -108,7 +108,10 @@ class Rendezvous(Service):
         return [OBSERVABLE[scheme] for scheme in in_use]
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
-        """Return each topic's active schemes, omitting ``provider`` if no provider is registered."""
+        """Return the rendezvous schemes that each topic uses.
+
+        The ``provider`` scheme counts only while a discovery provider is registered.
+        """
         has_providers = bool(self._providers.names("rendezvous"))
         return {
             topic_id: tuple(one for one in self._usable(plan) if one != "provider" or has_providers)
@@ -116,7 +119,7 @@ class Rendezvous(Service):
         }
 
     def configure(self, config: Config) -> None:
-        """Add our id to the topics' member lists in the DHT if ``publish.dht`` now allows that."""
+        """Wake the tasks that publish our id in the DHT, because ``publish.dht`` may have changed."""
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:

@@ -31,15 +31,14 @@ from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 from kukuri_sidecar.wire.rendezvous_key import epochs_at
 from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, roster_keys
 
-# We rewrite the roster at this interval. The roster's DHT key rotates, and consecutive keys overlap for
-# longer than this, so we write under the new key before the old key expires.
+# We republish the topic's member list at this interval. DHT nodes keep an item for two hours.
 RENEW_S = 3_600.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
-# Pauses between roster reads while we have no neighbour. They add up to more than 45 s, because an existing
-# member may take that long to notice our announce and add itself to the roster.
+# Pauses between reads of the topic's member list while we have no neighbour. An existing member may need 45 s
+# to notice us and add its id, so the reads must span more than that.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-# Pause between reads once REREAD_PAUSES_S is used up, while we have no neighbour and dials keep timing out.
+# If we stay without a neighbour and dials keep timing out, we reread the member list at this interval.
 STILL_SILENT_S = 300.0
 # Roster reads are rate-limited, because anyone can trigger a read by announcing a dead address.
 READS_PER_S, READS_BURST = 1 / 120, 8
@@ -77,7 +76,7 @@ class Roster:
 
     def unanswered(self, is_new: bool) -> None:
         """Schedule a roster read after a dial timeout. ``is_new`` means that the peer may be a newcomer."""
-        # A neighbour that has left may have been the only member of our swarm in the roster.
+        # After losing a neighbour, check that the roster still lists us or one of our neighbours.
         before, self._last_neighbors = self._last_neighbors, set(self._search.neighbors())
         if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
@@ -87,11 +86,11 @@ class Roster:
         self.wake()
 
     def wake(self) -> None:
-        """Make ``meet`` check whether a roster read or write is due, e.g. after our relay has changed."""
+        """Wake the roster task so that it checks whether a read or write is due."""
         self._news.set()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Keep our id in the topic's roster, and yield the other ids in the roster after a dial timeout."""
+        """Keep our id in the topic's member list. After a dial timeout, yield the other members' ids."""
         while True:
             now = anyio.current_time()
             read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf

@@ -65,12 +65,12 @@ LATER_POLL_INTERVAL_S = 8.0
 POLL_EAGERLY_S = 60.0
 # Maximum number of candidates tried after each DHT read.
 MAX_JOIN_PEERS = 4
-# Pause after trying a candidate, because its success may make the remaining candidates unnecessary.
+# Pause between join attempts. If one attempt succeeds, we may not need the others.
 JOIN_SETTLE_S = 0.1
-# Candidates are tried until the topic has this many neighbours, which merges small isolated groups.
+# We keep joining peers until the topic has this many neighbours, so that small isolated groups merge.
 ENOUGH_NEIGHBORS = 4
-# A lookup collects at most this many records (our choice), because a put goes to 20 DHT nodes and each node
-# keeps one record.
+# A lookup collects at most this many records. Records are stored on 20 DHT nodes, and each node keeps only
+# one. This limit is our own.
 MAX_READ_RECORDS = 20
 
 
@@ -162,7 +162,8 @@ class TrackerScheme:
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
         """Pick peers to join from the records.
 
-        The records' publishers are preferred to the neighbours they list, as publishers were recently online.
+        A record names its publisher and the publisher's neighbours. We prefer publishers because they were
+        online recently.
         """
         records = [record for by_publisher in found.values() for record in by_publisher.values()]
         near = {self._identity.endpoint_id, *self._neighbors()}

@@ -30,10 +30,9 @@ from kukuri_sidecar.wire.compact import NodeInfo
 
 # Maximum number of look-ups that the caller may run at once; each uses up to 100 kB of memory.
 MAX_LOOKUPS = 64
-# After this many timeouts in a row our own link may be down, so further timeouts do not mark routing table
-# contacts as failed.
+# After this many timeouts in a row, we assume that our own link is down and stop penalising contacts.
 MAX_BLAMED = 4
-# At most this many unresponsive hosts are remembered, which is enough to show that our own network is down.
+# We remember at most this many unresponsive hosts. A few are enough to detect that we are offline.
 MAX_SILENT = 8
 # Number of contacts that a look-up starts from. It exceeds Kademlia's k because some contacts are dead.
 SEEDS = 20
@@ -109,13 +108,13 @@ class DhtClient:
         self._outbox = outbox
         self._counters = counters
         self._operations: dict[LookupId, Operation] = {}
-        # Number of queries that passed the send limits in ``_claim`` but are not sent yet.
+        # Number of queries that the rate limiter has admitted but that we have not sent yet.
         self._claimed = 0
         # True while a query is waiting because too many others are in flight.
         self._is_starved = False
         # Number of query timeouts since the last answer from any node.
         self._silence = 0
-        # The IP addresses that have left our queries unanswered since any node last responded.
+        # The IP addresses that failed to answer a query. Any DHT response clears this set.
         self.silent: dict[str, None] = {}
 
     @property
@@ -340,7 +339,7 @@ class DhtClient:
             self._finish(operation, Ending.COMPLETE, now)
 
     def _begin_writes(self, operation: Operation, now: float) -> None:
-        """Queue any puts or announces for the closest nodes found. If no node answered, end the look-up."""
+        """Start the write phase, in which the closest nodes get our put or announce, if there is one."""
         lookup = operation.lookup
         if lookup.answers == 0:
             self._finish(operation, Ending.NO_NODES, now)

@@ -66,8 +66,8 @@ PARTIAL_WALK_QUESTIONS = 16
 MAX_LOOKS = 3
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
-# If a look-up's closest nodes are this many times closer to the target than the network size predicts, they
-# are probably Sybils. With honest nodes that happens in only one of 900 look-ups.
+# We suspect a Sybil attack if nodes are this many times closer to a target than the network size predicts.
+# Honest nodes are that close in only one of 900 look-ups.
 UNLIKELY = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
@@ -244,7 +244,7 @@ class Engine:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
+        """A sample of the IP addresses that failed to answer a query. Any DHT response clears the sample."""
         return tuple(self._client.silent)
 
     def saved(self, now: float) -> SavedNode:

@@ -31,9 +31,9 @@ class Policy(Enum):
     COMPLETE = "complete"
     """Stop when the closest nodes have answered; report the newest item, or all peers."""
     EVERY = "every"
-    """Query all nodes that a put would reach, and report every validly signed version of the item.
+    """Query all nodes that may store the item, and report every version with a valid signature.
 
-    This is meant for items with many writers, where each node may hold a different version.
+    Use this for items with many writers, where each node may hold a different version.
     """
 
 
@@ -135,9 +135,9 @@ class AnnouncePeer(Struct, frozen=True):
     port: int
     implied_port: bool = True
     forwarded: tuple[SocketAddr, ...] = ()
-    """External addresses that a router forwards to us, whose ports are announced instead of the source port.
+    """Our port-forwarded external addresses. We announce a forwarded port instead of the source port.
 
-    Each DHT node gets the port of the first address with that node's IP version and scope (public or
+    For each DHT node we pick the first address that matches the node's IP version and scope (public or
     private).
     """
 
@@ -304,7 +304,7 @@ class BootstrapWanted(Struct, frozen=True):
 
 
 class OtherFamilyHeard(Struct, frozen=True):
-    """A response listed nodes of the other IP version. Send them as ``AddNodes`` to that version's DHT."""
+    """A response listed nodes of the other IP family. The caller passes them to that family's DHT node."""
 
     addrs: tuple[SocketAddr, ...]
 
@@ -320,6 +320,6 @@ Notice: TypeAlias = (
     | BootstrapWanted
     | OtherFamilyHeard
 )
-"""Every effect that is not a datagram."""
+"""The notifications that the DHT core returns to its caller."""
 
 DhtEffect: TypeAlias = SendDatagram | Notice

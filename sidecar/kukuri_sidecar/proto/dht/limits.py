@@ -30,7 +30,7 @@ class SendLimits:
     __slots__ = ("_bucket", "_config", "_sent", "_sweep_at")
 
     def __init__(self, config: DhtCoreConfig) -> None:
-        # Maps each IP address to the times at which we sent it our last ``host_per_10_s`` datagrams.
+        # Key: a destination IP address. Value: the send times of our latest datagrams to that address.
         self._sent: dict[str, list[float]] = {}
         self._sweep_at = inf
         self.configure(config)
@@ -61,7 +61,7 @@ class SendLimits:
         return True
 
     def deadline(self) -> float:
-        """Return when ``sweep`` can remove old entries."""
+        """Return when ``sweep`` should next remove idle hosts."""
         return self._sweep_at
 
     def sweep(self, now: float) -> None:

@@ -202,7 +202,7 @@ class Lookup:
                 under_way += 1
                 self.questions += 1
                 chosen.append(candidate)
-        # Nodes that missed the short timeout keep the look-up open only if no node has answered at all.
+        # We wait for slow nodes only if no other node has answered.
         self.is_done = not blocked and (answered > 0 or not self._has_slow())
         return chosen
 
@@ -252,7 +252,7 @@ class Lookup:
         return [candidate for candidate in self._order if candidate.state is QueryState.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
-        """Return as many of the closest answering nodes as the ``Goal`` requires, closest first."""
+        """Return the closest nodes that answered, closest first. The look-up's goal determines how many."""
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:

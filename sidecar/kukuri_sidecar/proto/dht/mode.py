@@ -12,7 +12,7 @@ from kukuri_sidecar.proto.dht.subnets import network_of
 
 UP_S = 600.0
 MIN_STRANGERS = 3
-# We remember at most this many networks that we sent datagrams to, evicting the least recently contacted.
+# Capacity of the LRU cache of networks that we have sent datagrams to.
 MAX_CONTACTED = 2_048
 
 
@@ -63,7 +63,7 @@ class ModeKeeper:
         return len(self._contacted)
 
     def asked_by(self, host: str, now: float) -> bool:
-        """Record a query from ``host`` as evidence of being reachable; return True if we become a server."""
+        """Record an inbound query from ``host``; return True if this switches us to server mode."""
         if self._up_at is None:
             self._up_at = now
         if self._mode != "auto" or self.is_serving:

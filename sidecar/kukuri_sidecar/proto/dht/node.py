@@ -101,7 +101,7 @@ class DhtCore:
 
     @property
     def silent_hosts(self) -> tuple[str, ...]:
-        """Some of the IP addresses that have left our queries unanswered since any node last responded."""
+        """A sample of the IP addresses that failed to answer a query. Any DHT response clears the sample."""
         return self._engine.silent_hosts
 
     def status(self, now: float) -> DhtStatus:

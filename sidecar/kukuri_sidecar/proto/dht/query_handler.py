@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 PING_BYTES = 67
 # Maximum number of queries whose answers wait until the sender's address is validated.
 MAX_HELD = 64
-# We ping nodes that query us before adding them to the routing table, at most this many at a time.
+# Maximum number of concurrent pings that verify a querying node before it enters the routing table.
 MAX_VERIFYING = 16
 
 
@@ -98,8 +98,7 @@ class QueryHandler:
             room -= PING_BYTES
         else:
             room -= self._send(sender, answer, now)
-        # Skip the ping if the sender is read-only, is a contact or is being pinged already, or if the ping
-        # would exceed the amplification limit.
+        # Ping only a sender that could become a new contact, and only within the amplification limit.
         if not may_enter or room < PING_BYTES:
             return False
         can_be_tried = len(self._verifying) < MAX_VERIFYING and self._table.has_place(info)
@@ -115,7 +114,7 @@ class QueryHandler:
             self._send(sender, answer, now)
 
     def ended(self, purpose: object, answered_by: SocketAddr | None, now: float) -> None:
-        """Finish a ping to a node that queried us. If the node replied, send any answer postponed for it.
+        """Handle the result of an address validation ping. On success, send any postponed answer.
 
         ``answered_by`` is None if the ping timed out.
         """

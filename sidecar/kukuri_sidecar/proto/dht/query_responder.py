@@ -160,10 +160,9 @@ class QueryResponder:
     # --- adding optional fields to a response ----------------------------------------------------------
 
     def _with_nodes(self, response: Response, parts: _Parts, target: Target, want: Want) -> Response:
-        """Add our closest contacts to ``target`` to the response.
+        """Add the contacts that are closest to ``target`` to the response.
 
-        This node knows contacts of only one IP version, so a request for the other version gets an empty
-        list.
+        Our routing table covers one IP family. A request for the other family gets an empty list.
         """
         own = Want.NODES6 if self._is_v6 else Want.NODES
         want = want or own
@@ -226,9 +225,9 @@ def _base(tid: bytes) -> int:
 def _with_item(
     response: Response, parts: _Parts, stored: StoredItem, known_seq: int | None
 ) -> tuple[Response, bool]:
-    """Return (the response with the stored item added, whether the item was left out for lack of space).
+    """Add the stored item to the response. Return the response and whether the item was too large.
 
-    Only the sequence number is added if the item does not fit or the requester already has the item.
+    If the item is too large or the requester already has it, only its sequence number is added.
     """
     item, value_size = stored.item, _VALUE + len(stored.value)
     if item is None:

@@ -26,7 +26,7 @@ BUCKET_SIZE = 8
 MAX_SPARES = 8
 FRESH_S = 900.0  # BEP 5: a node is good for 15 minutes after its last answer
 RECHECK_S = 60.0  # pause before a contact that did not answer is pinged again
-# A contact is removed after this many timeouts in a row, or after the first if a replacement node is cached.
+# A contact is removed after this many timeouts in a row. One timeout is enough if a replacement is cached.
 MAX_FAILURES = 3
 # A contact with a round-trip time above this may be replaced by a node that answers twice as fast.
 SLOW_S = 0.3
@@ -180,7 +180,7 @@ class RoutingTable:
         return min(self, key=lambda contact: contact.check_at, default=None)
 
     def take_spare(self) -> NodeInfo | None:
-        """Pop the newest node from the replacement cache of the farthest bucket that has room."""
+        """Pop a replacement node for a bucket that has room, preferring far buckets and recent nodes."""
         for index in sorted(self._spares):
             if index >= len(self._buckets) or len(self._buckets[index]) < BUCKET_SIZE:
                 spare = self._spares[index][-1]

@@ -15,7 +15,7 @@ MIN_TIMEOUT_S = 0.15
 MAX_TIMEOUT_S = 1.0
 # The timeout is the smoothed RTT plus this multiple of the RTT variation (K in RFC 6298).
 VARIATIONS = 4.0
-# The moving average covers about this many RTT samples, as many as two look-ups produce.
+# The moving average covers about this many RTT samples, or roughly two look-ups.
 MEMORY = 64
 
 

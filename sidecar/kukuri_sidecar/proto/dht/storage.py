@@ -162,7 +162,7 @@ class PeerStore:
     def shrink(
         self, max_infohashes: int, max_peers_per_infohash: int, max_peers: int, own_id: DhtNodeId
     ) -> None:
-        """Set new limits, evicting the oldest peers and the infohashes farthest from our id to meet them."""
+        """Apply new limits. If needed, evict the oldest peers and the infohashes farthest from our id."""
         self.max_infohashes = max_infohashes
         self.max_peers_per_infohash = max_peers_per_infohash
         self.max_peers = max_peers

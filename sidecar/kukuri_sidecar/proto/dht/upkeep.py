@@ -20,7 +20,7 @@ WALK_S = 900.0  # BEP 5: a bucket without changes for 15 minutes is refreshed
 JITTER = 0.1
 # Bounds of the backoff before retrying a bootstrap that no node answered.
 RETRY_LEAST_S, RETRY_MOST_S = 5.0, 300.0
-# This many of the farthest buckets are refreshed right after the bootstrap.
+# Number of buckets that we refresh right after the bootstrap, starting with the farthest.
 WARM_WALKS = 3
 # Pause between maintenance pings, and between the bucket refreshes that follow the bootstrap.
 CHECK_SPACING_S = 2.0

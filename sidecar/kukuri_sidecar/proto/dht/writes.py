@@ -41,7 +41,7 @@ class Write:
         """Whether the write waits to be sent or retransmitted."""
         self.sends = 0
         self.open = 0
-        """Number of transmissions of this write that have been neither answered nor given up."""
+        """Number of transmissions of this write that still await a response."""
         self.verdict: WriteVerdict | None = None
 
 
