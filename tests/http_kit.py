@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import anyio
 from anyio.abc import SocketStream
-from anyio.streams.tls import TLSListener
+from anyio.streams.tls import TLSListener, TLSStream
 
 
 @asynccontextmanager
@@ -49,6 +49,7 @@ async def pump(source: SocketStream, sink: SocketStream) -> None:
     try:
         async for data in source:
             await sink.send(data)
-        await sink.send_eof()
+        if not isinstance(sink, TLSStream):  # anyio cannot half-close a TLS stream.
+            await sink.send_eof()
     except (anyio.BrokenResourceError, anyio.ClosedResourceError):
         pass

@@ -190,6 +190,7 @@ async def test_all_spellings_of_a_relay_share_one_websocket(path: str, targets: 
     options = RelayOptions(SocketAddr("127.0.0.1", port), 10, 0, urls, requires_v3=True)
     hosts = (f"LocalHost:{port}", f"localhost:{port}", f"localhost.:0{port}")
     spellings = [f"http://{host}{path}{end}" for host in hosts for end in ("", "/")]
+    spellings.append(f"HTTP://localhost:{port}{path}")
     one = Side(ONE)
     async with anyio.create_task_group() as tasks:
         await tasks.start(Recording(options, random.SystemRandom()).run)

@@ -143,7 +143,7 @@ def open_pool(
 
 def needs_tls(url: str, proxy_url: str | None) -> bool:
     """Return whether the server or the proxy uses TLS."""
-    return any(one.startswith("https:") for one in (url, proxy_url or ""))
+    return any(one.lower().startswith("https:") for one in (url, proxy_url or ""))
 
 
 @cache

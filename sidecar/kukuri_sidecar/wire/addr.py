@@ -20,7 +20,7 @@ _IPV4_BYTES = 4
 _LABEL = re.compile(r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?", re.ASCII | re.IGNORECASE)
 _NUMBER = re.compile(r"[0-9]+|0x[0-9a-f]*", re.ASCII | re.IGNORECASE)
 # Matches an http(s) URL of printable ASCII without spaces, whose authority part is not empty.
-_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII)
+_RELAY_URL = re.compile(r"https?://[!-.0-~][!-~]*", re.ASCII | re.IGNORECASE)
 
 
 class SocketAddr(NamedTuple):
