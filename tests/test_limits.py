@@ -47,7 +47,7 @@ OF_ONE = """
     node.rendezvous.tracker_scheme.MAX_READ_RECORDS node.rendezvous.tracker_scheme.MAX_SLOT_RECORDS
     node.topics.swarm.MAX_NODES_PER_MESSAGE proto.backoff.MAX_DOUBLINGS proto.dht.client.MAX_BLAMED
     proto.dht.closest_cache.MAX_NODES proto.dht.config.max_copies proto.dht.config.max_datagram_bytes
-    proto.dht.config.max_peers_per_infohash proto.dht.client.MAX_SILENT proto.dht.engine.MAX_LOOKS
+    proto.dht.config.max_peers_per_infohash proto.dht.client.MAX_SILENT proto.dht.probe.MAX_LOOKS
     proto.dht.engine.MAX_BOOTSTRAP_ADDRS proto.dht.lookup.MAX_CANDIDATES
     proto.dht.lookup.MAX_NODES_PER_ANSWER proto.dht.lookup.MAX_QUESTIONS
     proto.dht.routing_table.MAX_FAILURES proto.dht.routing_table.MAX_SPARES

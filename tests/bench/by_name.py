@@ -172,7 +172,7 @@ async def apart() -> list[Row]:
             await anyio.sleep(QUIET_S)
             after = await dht_use(both)
             queries, lookups = ((new - old) * 60 / QUIET_S for old, new in zip(before, after, strict=True))
-            value = f"{before[0]:.0f}, then {queries:.0f} a minute in {lookups:.1f} look-ups"
+            value = f"{before[0]:.0f}, then {queries:.1f} a minute in {lookups:.1f} look-ups"
             rows.append(Row(f"DHT queries, home x {router}, {version}", value))
 
     async def third(label: str, version: str, config: Json) -> None:
@@ -196,6 +196,7 @@ async def apart() -> list[Row]:
             )
         tasks.start_soon(homes, "ours and released", VERSIONS, config, GAPS_S[1])
         for version in VERSIONS:
+            tasks.start_soon(quiet, version, "home")
             tasks.start_soon(quiet, version, "symmetric")
             tasks.start_soon(third, version, version, config)
             tasks.start_soon(returning, version, version, config)

@@ -81,6 +81,33 @@ async def test_a_literal_bootstrap_address_serves_the_first_lookup_already(net: 
     assert finished.report.answers == 1
 
 
+@pytest.mark.parametrize("ipv6", [False, True])
+async def test_a_poll_is_one_query_in_one_family(net: DhtNet, ipv6: bool) -> None:
+    await net.service("127.0.0.1", also=[SocketAddr("::1", 4000)])
+    bootstrap = ["127.0.0.1:4000", "[::1]:4000"]
+    client = await net.service(
+        "127.0.0.2", bootstrap=bootstrap, config=CLIENT, also=[SocketAddr("::1", 4001)]
+    )
+    ends = [one for one in await findings(client, announce) if isinstance(one, LookupFinished)]
+    (node,) = [node for end in ends for node in end.report.closest if node.addr.is_ipv6 is ipv6]
+    async with client.lookup(lambda lookup: GetPeers(lookup, KEY, only=node), ipv6=ipv6) as found:
+        peers, finished = [one async for one in found]
+    assert (peers.sender, finished.report.questions) == (node.addr, 1)
+
+
+@pytest.mark.parametrize(("is_up", "pings"), [(True, 1), (False, 3)])
+async def test_a_probe_ends_with_the_first_response(net: DhtNet, is_up: bool, pings: int) -> None:
+    hosts = [f"127.0.0.{number}" for number in range(1, 5)]
+    for host in hosts:
+        await net.service(host)
+    client = await net.service("127.0.0.9", bootstrap=[f"{host}:4000" for host in hosts], config=CLIENT)
+    await anyio.sleep(60)
+    net.is_up, before = is_up, client.figures().queries
+    client.look_around()
+    await anyio.sleep(1)
+    assert client.figures().queries - before == pings
+
+
 async def test_both_families_look_and_both_finish(net: DhtNet) -> None:
     v6 = SocketAddr("::1", 4000)
     await net.service("127.0.0.1")

@@ -15,7 +15,6 @@ from kukuri_sidecar.proto.core import Core
 from kukuri_sidecar.proto.dht.client import MAX_SILENT
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.distance import key_of, node_id_of, shared_bits
-from kukuri_sidecar.proto.dht.engine import MAX_LOOKS
 from kukuri_sidecar.proto.dht.events import (
     AddNodes,
     AnnouncePeer,
@@ -44,6 +43,7 @@ from kukuri_sidecar.proto.dht.events import (
     SendDatagram,
 )
 from kukuri_sidecar.proto.dht.node import DhtCore
+from kukuri_sidecar.proto.dht.probe import MAX_LOOKS, STAGGER_S
 from kukuri_sidecar.proto.dht.rtt import FIRST_TIMEOUT_S
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES
 from kukuri_sidecar.proto.dht.secure_id import is_secure, make_node_id
@@ -177,9 +177,11 @@ def test_a_quiet_node_is_cheap() -> None:
 def test_a_look_around_asks_a_few_and_remembers_who_is_silent() -> None:
     core = Wired(bootstrap=[addr(900), addr(901)]).quiet()
     core.do(ProbeConnectivity())
+    core.run(STAGGER_S)
     assert [to for to, _ in core.queries(krpc.Ping)] == [addr(900), addr(901)]
     core.know(*(info(i) for i in range(1, 9)))
     core.do(ProbeConnectivity())
+    core.run(STAGGER_S)
     asked = core.queries(krpc.Ping)
     assert len({to.host for to, _ in asked}) == len(asked) == MAX_LOOKS
     core.run(FIRST_TIMEOUT_S)

@@ -10,7 +10,7 @@ from typing import assert_never
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.address_vote import MAX_VOTES, AddressVote
-from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, SEEDS, DhtClient
+from kukuri_sidecar.proto.dht.client import MAX_LOOKUPS, DhtClient
 from kukuri_sidecar.proto.dht.closest_cache import MAX_TARGETS
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
 from kukuri_sidecar.proto.dht.counters import DhtCounters
@@ -47,6 +47,7 @@ from kukuri_sidecar.proto.dht.limits import MAX_HOSTS
 from kukuri_sidecar.proto.dht.lookup import Goal
 from kukuri_sidecar.proto.dht.mode import MAX_CONTACTED, ModeKeeper
 from kukuri_sidecar.proto.dht.outbox import EngineOutbox, Outgoing, SendMessage
+from kukuri_sidecar.proto.dht.probe import ConnectivityProbe
 from kukuri_sidecar.proto.dht.query_handler import QueryHandler
 from kukuri_sidecar.proto.dht.query_responder import QueryResponder
 from kukuri_sidecar.proto.dht.routing_table import RoutingTable
@@ -62,8 +63,6 @@ from kukuri_sidecar.wire.ids import Target
 MAX_BOOTSTRAP_ADDRS = 32
 # A bucket refresh sends at most this many queries, because it need not find the very closest nodes.
 PARTIAL_WALK_QUESTIONS = 16
-# A connectivity probe pings this many hosts, so that it succeeds despite one lost ping and one dead host.
-MAX_LOOKS = 3
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
 # We suspect a Sybil attack if nodes are this many times closer to a target than the network size predicts.
@@ -86,6 +85,7 @@ class Engine:
         "_is_v6",
         "_mode",
         "_outbox",
+        "_probe",
         "_public_host",
         "_registry",
         "_rng",
@@ -123,6 +123,7 @@ class Engine:
         self._vote = AddressVote()
         self._mode = ModeKeeper(config.mode)
         self._client.is_read_only = not self._mode.is_serving
+        self._probe = ConnectivityProbe(self._client)
         self._upkeep = Upkeep(rng)
         self._extra: tuple[SocketAddr, ...] = ()
         self._public_host: str | None = None
@@ -188,7 +189,7 @@ class Engine:
             case InterfacesChanged():
                 self._network_changed(now)
             case ProbeConnectivity():
-                self._look_around(now)
+                self._probe.start(self.table, self._bootstrap, now)
             case Reconfigure(config):
                 self._reconfigure(config, now)
             case _:
@@ -200,6 +201,7 @@ class Engine:
         return min(
             self._client.deadline(),
             self._upkeep.deadline(),
+            self._probe.deadline,
             self._registry.limits.deadline(),
             self.storage.deadline(),
         )
@@ -212,6 +214,7 @@ class Engine:
         for transaction in self._client.on_deadline(now):
             self._upkeep.hurry(now)
             self._registry.ended(transaction.purpose, None, now)
+        self._probe.on_deadline(now)
         while (chore := self._upkeep.due(self.table, now)) is not None:
             match chore:
                 case LookUpOwnId():
@@ -276,6 +279,7 @@ class Engine:
         if transaction is None:
             self.counters.unmatched += 1
             return
+        self._probe.stop()
         if (
             message.ip is not None
             and message.ip.is_ipv6 is self._is_v6
@@ -390,14 +394,6 @@ class Engine:
         self._client.cache.clear()
         self._upkeep.restart(now)
         self._mode_changed(self._mode.restart(now))
-
-    def _look_around(self, now: float) -> None:
-        known = self.table.closest(key_of(self.table.own_id), SEEDS)
-        contacts = {contact.info.addr.host: contact.info for contact in reversed(known)}
-        for info in list(contacts.values())[:MAX_LOOKS]:
-            self._client.ping(info.addr, info, None, now)
-        for addr in self._bootstrap[: max(0, MAX_LOOKS - len(contacts))]:
-            self._client.ping(addr, None, None, now)
 
     def _reconfigure(self, config: DhtCoreConfig, now: float) -> None:
         self._config = self._client.config = self._registry.config = self._registry.server.config = config

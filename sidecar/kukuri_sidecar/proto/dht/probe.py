@@ -1,0 +1,50 @@
+"""Pings DHT nodes to test whether our UDP datagrams get through.
+
+Every failed hole punch causes such a probe, so a probe on a working network costs only one ping.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import inf
+
+from kukuri_sidecar.proto.dht.client import SEEDS, DhtClient
+from kukuri_sidecar.proto.dht.distance import key_of
+from kukuri_sidecar.proto.dht.routing_table import RoutingTable
+from kukuri_sidecar.wire.addr import SocketAddr
+from kukuri_sidecar.wire.compact import NodeInfo
+
+# A connectivity probe pings up to this many hosts, to tolerate one lost ping and one dead host.
+MAX_LOOKS = 3
+# A connectivity probe waits this long for the first host before it pings the other hosts.
+STAGGER_S = 0.3
+
+
+class ConnectivityProbe:
+    """Pings one DHT node, and a few more if no response arrives in time."""
+
+    __slots__ = ("_client", "_remaining", "deadline")
+
+    def __init__(self, client: DhtClient) -> None:
+        self._client = client
+        self._remaining: Sequence[tuple[SocketAddr, NodeInfo | None]] = ()
+        self.deadline = inf
+
+    def start(self, table: RoutingTable, bootstrap: Sequence[SocketAddr], now: float) -> None:
+        """Send the first ping. Routing table contacts are preferred to bootstrap nodes."""
+        known = table.closest(key_of(table.own_id), SEEDS)
+        contacts = {one.info.addr.host: (one.info.addr, one.info) for one in reversed(known)}
+        if nodes := [*contacts.values(), *((addr, None) for addr in bootstrap)]:
+            self._client.ping(*nodes[0], None, now)
+            self._remaining, self.deadline = nodes[1:MAX_LOOKS], now + STAGGER_S
+
+    def stop(self) -> None:
+        """Cancel the remaining pings. Call this when any DHT node responds."""
+        self.deadline = inf
+
+    def on_deadline(self, now: float) -> None:
+        """Send the remaining pings if they are due."""
+        if now >= self.deadline:
+            self.stop()
+            for addr, info in self._remaining:
+                self._client.ping(addr, info, None, now)
