@@ -95,8 +95,8 @@ class Internet:
 
 
 @asynccontextmanager
-async def internet() -> AsyncIterator[Internet]:
-    rng = Random(1)  # A fixed seed keeps the printed figures comparable between runs.
+async def internet(seed: int = 1) -> AsyncIterator[Internet]:
+    rng = Random(seed)  # A fixed seed keeps the printed figures comparable between runs.
     async with dht_net(rng) as net, anyio.create_task_group() as tasks:
         servers = {}
         for number in range(NODES):
@@ -156,7 +156,8 @@ async def test_a_settled_member_dials_a_newcomer_in_time() -> None:
 
 @pytest.mark.parametrize("dead", [POLLED_NODES - 1, POLLED_NODES])
 async def test_polling_moves_on_from_dead_nodes(dead: int) -> None:
-    async with internet() as world:
+    """With this seed and 4 dead nodes, the newcomer's first announce reaches only the bootstrap node."""
+    async with internet(seed=4) as world:
         settled = await world.member(b"", has_relay=False)
         await anyio.sleep(30)
         polled = list(dict.fromkeys(await world.polled_by(settled, 60)))
@@ -164,8 +165,8 @@ async def test_polling_moves_on_from_dead_nodes(dead: int) -> None:
         for host in polled[:dead]:
             world.net.switch_off(world.servers[host])
         newcomer = await world.member(b"")
-        await anyio.sleep(30)
+        await anyio.sleep(60)
         assert newcomer.address in settled.peers.dialled
         later = await world.polled_by(settled, 60)
-        assert 6 <= len(later) <= 9
+        assert 6 <= len(later) <= 9 + POLLED_NODES
         assert set(later).isdisjoint(polled[:dead])

@@ -22,7 +22,14 @@ from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.distance import key_of
-from kukuri_sidecar.proto.dht.events import AnnouncePeer, GetPeers, LookupFinished, LookupId, PeersFound
+from kukuri_sidecar.proto.dht.events import (
+    AnnouncePeer,
+    GetPeers,
+    LookupFinished,
+    LookupId,
+    LookupReport,
+    PeersFound,
+)
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target, TopicId
@@ -81,6 +88,8 @@ class AnnounceScheme:
         # The DHT nodes that we poll in turn, per address family. The key is True for IPv6.
         self._polled: dict[bool, deque[NodeInfo]] = {}
         self._polled_key: Target | None = None
+        # The DHT nodes that stored our latest announce, per address family.
+        self._holders: dict[bool, set[SocketAddr]] = {}
         self._alone_since = inf
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
@@ -167,16 +176,22 @@ class AnnounceScheme:
                         case LookupFinished(_, report):
                             is_stored |= report.write is not None and report.write.stored > 0
                             if key == current and report.closest:
-                                self._select(key, report.closest)
+                                self._select(key, report)
                 # If no node stored the announce, it stays due and is repeated with the next lookup.
                 if is_stored:
                     self._counters.announces += 1
                     pause_s = ANNOUNCE_INTERVAL_S * (1 - JITTER * self._rng.random())
                     self._renew_at[key] = anyio.current_time() + pause_s
 
-    def _select(self, key: Target, nodes: tuple[NodeInfo, ...]) -> None:
-        closest = sorted(nodes, key=lambda node: key_of(node.node_id) ^ key_of(key))
-        self._polled[nodes[0].addr.is_ipv6] = deque(closest[:POLLED_NODES])
+    def _select(self, key: Target, report: LookupReport) -> None:
+        """Choose the DHT nodes to poll. If none of them has our announce, schedule a new announce."""
+        nodes = sorted(report.closest, key=lambda node: key_of(node.node_id) ^ key_of(key))
+        is_v6 = nodes[0].addr.is_ipv6
+        self._polled[is_v6] = deque(nodes[:POLLED_NODES])
+        if report.write:
+            self._holders[is_v6] = {node.addr for node in nodes}
+        elif self._holders.get(is_v6, set()).isdisjoint(node.addr for node in self._polled[is_v6]):
+            self._renew_at[key] = -inf
 
     def _announce(self, key: Target, lookup: LookupId) -> AnnouncePeer:
         return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
