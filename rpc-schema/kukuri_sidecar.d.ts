@@ -297,7 +297,7 @@ export interface DiscoveryPublishResult {
 
 /** Params of `discovery.resolve`. */
 export interface DiscoveryResolveParams {
-  /** The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
+  /** The endpoint to find: its id, `<id>@host:port` or ticket. The param may also be called `node_id`. */
   endpoint_id: string;
   /** Where to search: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays over HTTPS), `local` (local network), `provider` (providers registered by the application). null: all sources that are enabled. Default: null. */
   sources?: Array<"dht" | "dns" | "local" | "pkarr" | "provider"> | null;
@@ -810,7 +810,7 @@ export interface NodeTicketResult {
 
 /** Params of `peer.connect`. */
 export interface PeerConnectParams {
-  /** A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). */
+  /** A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). Pasted text is cleaned: white space, invisible characters, case, width, and quotes or punctuation around it do not matter. */
   peer: string;
   /** Time limit in milliseconds for the whole call: finding addresses, and dialling all of them. Default: 10000. */
   timeout_ms?: number;
@@ -832,7 +832,7 @@ export interface PeerConnectResult {
 
 /** Params of `peer.disconnect`. */
 export interface PeerDisconnectParams {
-  /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
+  /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
   /** true: also delete the stored addresses of the peer. Default: false. */
   forget?: boolean;
@@ -935,7 +935,7 @@ export interface PeerListResult {
 
 /** Params of `peer.set`. A null or omitted param leaves the current value unchanged. */
 export interface PeerSetParams {
-  /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
+  /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
   /** true: disconnect the peer and refuse every connection with it. false: allow it again, and end a ban. Default: null. */
   blocked?: boolean | null;
@@ -1249,7 +1249,7 @@ export interface TopicHealth {
 
 /** Params of `topic.history`. */
 export interface TopicHistoryParams {
-  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** `before` of the previous page; null: start with the newest message. Default: null. */
   before?: string | null;
@@ -1324,10 +1324,10 @@ export interface TopicInvalidEvent {
 
 /** Params of `topic.join`. Give exactly one of `topic` and `topic_id`. */
 export interface TopicJoinParams {
-  /** Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic; upper and lower case differ. Default: null. */
+  /** Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter. Default: null. */
   topic?: string | null;
-  /** How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. Default: "blake3". */
-  derive?: "blake3" | "kukuri_hint" | "sha512";
+  /** How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded. Default: "blake3". */
+  derive?: "blake3" | "folded" | "kukuri_hint" | "sha512";
   /** The topic id itself, instead of a name. Default: null. */
   topic_id?: string | null;
   /** Peers that may already be in the topic: endpoint ids, `<id>@host:port` or tickets. Not needed if `rendezvous` can find members. Default: []. */
@@ -1356,11 +1356,13 @@ export interface TopicJoinResult {
   max_payload_bytes: number;
   /** true: the topic is new. false: it was joined or paused before. */
   created: boolean;
+  /** A warning in English if the name begins or ends with a space, is not NFC or holds invisible characters. The name is used unchanged. Always null with `derive` `folded`. */
+  note: string | null;
 }
 
 /** Params of `topic.leave`. */
 export interface TopicLeaveParams {
-  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings. Default: true. */
   forget?: boolean;
@@ -1421,7 +1423,7 @@ export interface TopicMessageEvent {
 
 /** Params of `topic.publish`. */
 export interface TopicPublishParams {
-  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
   topic_id: string;
   /** The message, in standard base64 with padding. */
   payload_b64: string;

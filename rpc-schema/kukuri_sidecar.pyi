@@ -278,7 +278,7 @@ class DiscoveryPublishResult(TypedDict, total=False):
 class DiscoveryResolveParams(TypedDict, total=False):
     """Params of `discovery.resolve`."""
     endpoint_id: Required[str]
-    """The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
+    """The endpoint to find: its id, `<id>@host:port` or ticket. The param may also be called `node_id`."""
     sources: list[Literal["dht", "dns", "local", "pkarr", "provider"]] | None
     """Where to search: `dht` (Mainline DHT), `dns`, `pkarr` (pkarr relays over HTTPS), `local` (local network), `provider` (providers registered by the application). null: all sources that are enabled."""
     timeout_ms: int
@@ -751,7 +751,7 @@ class NodeTicketResult(TypedDict, total=False):
 class PeerConnectParams(TypedDict, total=False):
     """Params of `peer.connect`."""
     peer: Required[str]
-    """A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`)."""
+    """A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket (`endpoint…`). Pasted text is cleaned: white space, invisible characters, case, width, and quotes or punctuation around it do not matter."""
     timeout_ms: int
     """Time limit in milliseconds for the whole call: finding addresses, and dialling all of them."""
     persist: bool
@@ -771,7 +771,7 @@ class PeerConnectResult(TypedDict, total=False):
 class PeerDisconnectParams(TypedDict, total=False):
     """Params of `peer.disconnect`."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
     forget: bool
     """true: also delete the stored addresses of the peer."""
 
@@ -867,7 +867,7 @@ class PeerListResult(TypedDict, total=False):
 class PeerSetParams(TypedDict, total=False):
     """Params of `peer.set`. A null or omitted param leaves the current value unchanged."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
     blocked: bool | None
     """true: disconnect the peer and refuse every connection with it. false: allow it again, and end a ban."""
     pinned: bool | None
@@ -1152,7 +1152,7 @@ class TopicHealth(TypedDict, total=False):
 class TopicHistoryParams(TypedDict, total=False):
     """Params of `topic.history`."""
     topic_id: Required[str]
-    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     before: str | None
     """`before` of the previous page; null: start with the newest message."""
     limit: int
@@ -1223,9 +1223,9 @@ class TopicInvalidEvent(EventHeader, total=False):
 class TopicJoinParams(TypedDict, total=False):
     """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
     topic: str | None
-    """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic; upper and lower case differ."""
-    derive: Literal["blake3", "kukuri_hint", "sha512"]
-    """How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of 'hint/' and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does."""
+    """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter."""
+    derive: Literal["blake3", "folded", "kukuri_hint", "sha512"]
+    """How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of 'hint/' and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded."""
     topic_id: str | None
     """The topic id itself, instead of a name."""
     bootstrap: list[str]
@@ -1253,11 +1253,13 @@ class TopicJoinResult(TypedDict, total=False):
     """Maximum size of a payload for `topic.publish`, in bytes."""
     created: Required[bool]
     """true: the topic is new. false: it was joined or paused before."""
+    note: Required[str | None]
+    """A warning in English if the name begins or ends with a space, is not NFC or holds invisible characters. The name is used unchanged. Always null with `derive` `folded`."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
     topic_id: Required[str]
-    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     forget: bool
     """true: leave the topic for good, and delete its history. false: pause it, so that `topic.join` can resume it with the same settings."""
 
@@ -1313,7 +1315,7 @@ class TopicMessageEvent(EventHeader, total=False):
 class TopicPublishParams(TypedDict, total=False):
     """Params of `topic.publish`."""
     topic_id: Required[str]
-    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
     payload_b64: Required[str]
     """The message, in standard base64 with padding."""
     scope: Literal["neighbors", "swarm"]

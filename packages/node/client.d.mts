@@ -135,3 +135,6 @@ export declare class Sidecar {
 
 /** Path of the program: `binary`, KUKURI_SIDECAR_BIN, the npm platform package, PATH. */
 export declare function findSidecar(binary?: string, env?: NodeJS.ProcessEnv): string;
+
+/** Trims a typed topic name and converts it to NFC, as `chat` does. `changes` has a phrase for each change. */
+export declare function tidyName(typed: string): { name: string; changes: string[] };

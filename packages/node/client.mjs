@@ -17,6 +17,7 @@ import { LineSplitter } from "./lines.mjs";
 import { provide } from "./provide.mjs";
 import { Subscription } from "./subscription.mjs";
 
+export { tidyName } from "./names.mjs";
 export { findSidecar, KeptSidecar, RpcError, SidecarExit };
 
 const POSIX = process.platform !== "win32";

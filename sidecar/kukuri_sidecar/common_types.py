@@ -13,8 +13,8 @@ from msgspec import Meta, Struct
 
 API_VERSION = 1
 PAGE_LIMIT = 64
-# Length of the longest valid ticket (an encoded peer id with addresses). Longer input is rejected unparsed.
-MAX_PEER_TEXT_CHARS = 4096
+# Limit on a pasted ticket, id or address. Four times the longest ticket leaves room for what pasting adds.
+MAX_PEER_TEXT_CHARS = 16_384
 MAX_TIMEOUT_MS = 300_000  # the longest timeout that an RPC request may ask for
 
 EndpointIdHex = Annotated[
@@ -29,10 +29,18 @@ EndpointIdHex = Annotated[
 EndpointIdText = Annotated[
     str,
     Meta(
-        min_length=52,
-        max_length=64,
-        description="An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called "
-        "`node_id`.",
+        min_length=1,
+        max_length=MAX_PEER_TEXT_CHARS,
+        description="An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that "
+        "contains it. Pasted text is cleaned. The param may also be called `node_id`.",
+    ),
+]
+TopicIdText = Annotated[
+    str,
+    Meta(
+        min_length=1,
+        max_length=MAX_PEER_TEXT_CHARS,
+        description="A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned.",
     ),
 ]
 TopicIdHex = Annotated[
@@ -59,7 +67,8 @@ PeerText = Annotated[
         min_length=1,
         max_length=MAX_PEER_TEXT_CHARS,
         description="A peer: an endpoint id, `<id>@host:port` (IPv6 in brackets) or an iroh ticket "
-        "(`endpoint…`).",
+        "(`endpoint…`). Pasted text is cleaned: white space, invisible characters, case, width, and "
+        "quotes or punctuation around it do not matter.",
     ),
 ]
 Limit = Annotated[int, Meta(ge=1, le=PAGE_LIMIT, description="Maximum number of entries per page.")]
@@ -78,7 +87,7 @@ AddressSource = Literal["interface", "dht_vote", "relay", "advertised", "port_ma
 Path = Literal["direct", "relay"]
 TopicPath = Literal["direct", "mixed", "relay"]
 Scheme = Literal["announce", "tracker", "provider"]
-Derive = Literal["blake3", "kukuri_hint", "sha512"]
+Derive = Literal["blake3", "kukuri_hint", "sha512", "folded"]
 Mode = Literal["raw", "auto", "signed"]
 TopicState = Literal["joining", "joined", "isolated", "paused", "left"]
 PeerState = Literal["connecting", "connected", "disconnected"]

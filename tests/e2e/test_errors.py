@@ -105,7 +105,7 @@ async def test_an_unknown_method(ours: Sidecar) -> None:
     [
         ("topic.leave", {}, "topic_id"),
         ("topic.leave", {"topic_id": "5a" * 32, "force": True}, "force"),
-        ("topic.leave", {"topic_id": "5A" * 32}, "topic_id"),
+        ("topic.leave", {"topic_id": "5g" * 32}, "topic_id"),
         ("topic.join", {}, "topic"),
         ("topic.join", {"topic": "demo", "topic_id": "5a" * 32}, "topic"),
         ("topic.join", {"topic": "é" * 129}, "topic"),
@@ -318,7 +318,7 @@ async def test_an_unknown_subscription(ours: Sidecar) -> None:
     ("peer", "segment"),
     [
         ("not-a-peer", "endpoint_id"),
-        (STRANGER.upper(), "endpoint_id"),
+        ("xy" * 32, "endpoint_id"),
         (STRANGER[:-2] + "@127.0.0.1:4433", "endpoint_id"),
         (STRANGER + "@127.0.0.1", "address"),
         (STRANGER + "@127.0.0.1:0", "address"),
@@ -326,7 +326,7 @@ async def test_an_unknown_subscription(ours: Sidecar) -> None:
         (STRANGER + "@::1:4433", "address"),
         (STRANGER + "@[::1:4433", "address"),
         (STRANGER + "@1.2.3:4433", "address"),
-        (STRANGER + "@bad host:4433", "address"),
+        (STRANGER + "@bad/host:4433", "address"),
         ("endpoint", "ticket"),
         ("endpointaaaa", "ticket"),
         ("endpoint!!!!", "ticket"),

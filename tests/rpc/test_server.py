@@ -321,6 +321,7 @@ def test_topics_and_their_events() -> None:
             "mode": "auto",
             "max_payload_bytes": 4057,
             "created": True,
+            "note": None,
         }
         state, up = host.event(), host.event()
         assert {key: value for key, value in state.items() if key != "ts_ms"} == {

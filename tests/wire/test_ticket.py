@@ -49,7 +49,7 @@ def test_endpoint_ids_of_the_iroh_wheel(inputs: Any, expected: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", [ID_BASE32[:-1], ID_BASE32 + "a", ID_BASE32[:-1] + "b", "endpoint" + "a" * 44]
+    "text", [ID_BASE32[:-1], ID_BASE32 + "a", ID_BASE32[:-1] + "b", "endpointe" + "a" * 43]
 )
 def test_base32_of_an_id_has_52_characters(text: str) -> None:
     """This includes an id that begins like a ticket."""

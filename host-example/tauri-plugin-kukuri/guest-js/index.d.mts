@@ -71,3 +71,6 @@ export declare function states(): AsyncIterableIterator<State>;
 
 /** Start now what waits or failed. */
 export declare function start(): Promise<void>;
+
+/** Trims a typed topic name and converts it to NFC, as `chat` does. `changes` has a phrase for each change. */
+export declare function tidyName(typed: string): { name: string; changes: string[] };

@@ -7,6 +7,8 @@
  */
 import { invoke } from "@tauri-apps/api/core";
 
+export { tidyName } from "./names.mjs";
+
 /** The call failed. Switch on `kind`; `message` is for humans. */
 export class KukuriError extends Error {
   constructor(what, error) {

@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from kukuri_client.errors import RpcError, SidecarExit
 from kukuri_client.find import find_sidecar
 from kukuri_client.keep import FIRST_PAUSE_S, KeptSidecar
+from kukuri_client.names import tidy_name
 from kukuri_client.subscription import MAX_WAITING_EVENTS, Subscription
 
 if TYPE_CHECKING:  # every method, event and field, for your editor: a stub, nothing to import
@@ -38,6 +39,7 @@ __all__ = [
     "SidecarExit",
     "Subscription",
     "find_sidecar",
+    "tidy_name",
 ]
 
 TIMEOUT_S = 30.0

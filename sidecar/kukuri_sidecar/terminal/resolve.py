@@ -7,6 +7,8 @@ import argparse
 from kukuri_sidecar.terminal.host import Host, RpcError
 from kukuri_sidecar.terminal.screen import console, grid, print_json
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
+from kukuri_sidecar.wire.pasted import clean_peer
+from kukuri_sidecar.wire.ticket import parse_peer
 
 EXIT_NOT_FOUND = 1
 
@@ -21,7 +23,8 @@ def run(arguments: argparse.Namespace) -> int:
         except RpcError as exc:
             if exc.kind != "no_addresses":
                 raise
-            found = {"endpoint_id": arguments.id, "addresses": [], "relay_urls": [], "latency_ms": {}}
+            endpoint_id = parse_peer(clean_peer(arguments.id)).endpoint_id.hex()
+            found = {"endpoint_id": endpoint_id, "addresses": [], "relay_urls": [], "latency_ms": {}}
             found["source_errors"] = exc.details["source_errors"]
     if arguments.json:
         print_json(found)

@@ -10,7 +10,7 @@ from blake3 import blake3  # this import takes only 1 ms, so it need not be lazy
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, MessageId, TopicId
 
-TopicDerivation = Literal["blake3", "kukuri_hint", "sha512"]
+TopicDerivation = Literal["blake3", "kukuri_hint", "sha512", "folded"]
 
 MAX_TOPIC_NAME_BYTES = 256
 
@@ -50,6 +50,7 @@ def derive_topic_id(name: str, derive: TopicDerivation) -> TopicId:
 
     ``derive`` selects the hash. ``blake3`` is BLAKE3(name), and ``kukuri_hint`` is BLAKE3("hint/" + name).
     ``sha512`` is the first 32 bytes of SHA-512(name), as in the crate distributed-topic-tracker.
+    ``folded`` is BLAKE3(fold_name(name)); it also refuses a name without a visible character.
     """
     try:
         raw = name.encode()
@@ -66,5 +67,12 @@ def derive_topic_id(name: str, derive: TopicDerivation) -> TopicId:
             return TopicId(blake3(b"hint/" + raw).digest())
         case "sha512":
             return TopicId(hashlib.sha512(raw).digest()[:ID_BYTES])
+        case "folded":
+            # Imported late, because Unicode's tables cost memory.
+            from kukuri_sidecar.wire.folded_names import fold_name
+
+            if not (folded := fold_name(name)):
+                raise DecodeError("topic", 0, "the name has only spaces and invisible characters")
+            return TopicId(blake3(folded.encode()).digest())
         case _:
             assert_never(derive)

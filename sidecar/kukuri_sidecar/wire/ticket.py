@@ -29,6 +29,8 @@ MAX_TICKET_CHARS = 4_096
 _VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
 _RELAY, _IP, _CUSTOM = range(3)  # the enum tags of iroh-base's TransportAddr, which also set its sort order
 _HEX_CHARS = 2 * ID_BYTES
+# Every ticket starts with one of these strings, which tells a ticket cut to 52 characters from a base32 id.
+_TICKET_STARTS = tuple(f"{TICKET_PREFIX}a{char}" for char in "abcd")
 
 
 def parse_endpoint_id(text: str) -> EndpointId:
@@ -39,7 +41,8 @@ def parse_endpoint_id(text: str) -> EndpointId:
     if len(text) == _HEX_CHARS:
         return EndpointId.from_hex(text)
     if len(text) != len(encode_base32(bytes(ID_BYTES))):
-        raise DecodeError("endpoint_id", len(text), "64 hex digits or 52 base32 characters expected")
+        reason = f"64 hex digits or 52 base32 characters expected, {len(text)} given: copy all of it"
+        raise DecodeError("endpoint_id", len(text), reason)
     try:
         return EndpointId(decode_base32(text))
     except DecodeError as error:
@@ -51,11 +54,16 @@ def parse_peer(text: str) -> PeerHint:
 
     Raises DecodeError("endpoint_id" | "address" | "ticket"). Addresses with port 0 in a ticket are left out.
     """
-    if text.startswith(TICKET_PREFIX) and len(text) != len(encode_base32(bytes(ID_BYTES))):
+    has_id_length = len(text) == len(encode_base32(bytes(ID_BYTES)))
+    if text.startswith(_TICKET_STARTS if has_id_length else TICKET_PREFIX):
+        if sum(map(text.count, _TICKET_STARTS)) > 1:
+            raise DecodeError("ticket", 0, "several tickets in one text: give each one separately")
         addr = decode_ticket(text)
         hosts = tuple(HostPort(direct.host, direct.port) for direct in addr.direct if direct.port)
         return PeerHint(addr.endpoint_id, hosts, addr.relay_urls)
     id_text, at, address = text.partition("@")
+    if not at and ":" in text:
+        raise DecodeError("endpoint_id", 0, "a ticket, an id or <id>@host:port expected")
     endpoint_id = parse_endpoint_id(id_text)
     return PeerHint(endpoint_id, (HostPort.parse(address),) if at else ())
 
@@ -94,7 +102,8 @@ def decode_ticket(text: str) -> EndpointAddr:
     try:
         return _decode_addr(decode_base32(text.removeprefix(TICKET_PREFIX)))
     except DecodeError as error:
-        raise error.named("ticket") from None
+        reason = f"cut short or altered ({error.reason}): copy all of it"
+        raise DecodeError("ticket", error.offset, reason) from None
 
 
 def _decode_addr(raw: bytes) -> EndpointAddr:

@@ -77,6 +77,7 @@ def contract() -> dict[str, Method]:
         node,
         peers,
         providers,
+        topic_list,
         topics,
     )
 
@@ -99,7 +100,7 @@ def contract() -> dict[str, Method]:
         topics.topic_join,
         topics.topic_leave,
         topics.topic_publish,
-        topics.topic_list,
+        topic_list.topic_list,
         history.topic_history,
         insight.health_get,
         insight.metrics_get,

@@ -34,7 +34,7 @@ class DiscoveryResolveParams(Params):
     endpoint_id: Annotated[
         EndpointIdText,
         Meta(
-            description="The endpoint to find: 64 hex digits or RFC 4648 base32. The param may also be "
+            description="The endpoint to find: its id, `<id>@host:port` or ticket. The param may also be "
             "called `node_id`."
         ),
     ]

@@ -6,11 +6,11 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from kukuri_sidecar.common_types import Params, Result, TopicIdHex
+from kukuri_sidecar.common_types import Params, Result, TopicIdText
 from kukuri_sidecar.errors import UnknownSubscription
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.rpc.call import Call
-from kukuri_sidecar.rpc.methods.values import invalid
+from kukuri_sidecar.rpc.methods.values import invalid, read_topic_ids
 from kukuri_sidecar.rpc.registry import rpc
 
 EventPattern = Annotated[
@@ -32,7 +32,7 @@ class EventsSubscribeParams(Params):
         Meta(description="The event types to receive; null: all except `log`."),
     ] = None
     topic_ids: Annotated[
-        Annotated[list[TopicIdHex], Meta(max_length=64)] | None,
+        Annotated[list[TopicIdText], Meta(max_length=64)] | None,
         Meta(
             description="Receive only the events of these topics. Events that belong to no topic are not "
             "affected. null: all topics."
@@ -104,7 +104,8 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     if number is None:
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
-        number = feed.subscribe(params.types, params.topic_ids)
+        topic_ids = params.topic_ids and [topic_id.hex() for topic_id in read_topic_ids(params.topic_ids)]
+        number = feed.subscribe(params.types, topic_ids)
     elif params.types is not None or params.topic_ids is not None:
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
     else:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from kukuri_sidecar.common_types import EndpointIdHex, MessageIdHex, Params, Result, TopicIdHex
+from kukuri_sidecar.common_types import EndpointIdHex, MessageIdHex, Params, Result, TopicIdText
 from kukuri_sidecar.errors import ModeMismatch, UnknownTopic
 from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES, HistoryLimits
 from kukuri_sidecar.rpc.call import Call
@@ -42,7 +42,7 @@ class HistoryParams(Params):
 class TopicHistoryParams(Params):
     """Params of `topic.history`."""
 
-    topic_id: TopicIdHex
+    topic_id: TopicIdText
     before: Annotated[
         str | None, Meta(description="`before` of the previous page; null: start with the newest message.")
     ] = None

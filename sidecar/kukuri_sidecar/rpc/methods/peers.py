@@ -20,6 +20,7 @@ from kukuri_sidecar.common_types import (
     PeerText,
     Result,
     TopicIdHex,
+    TopicIdText,
 )
 from kukuri_sidecar.errors import (
     DialTimeout,
@@ -143,7 +144,7 @@ class PeerListParams(Params):
         Meta(description="Only peers that this node learnt of in this way, see `origins` in the result."),
     ] = None
     state: Annotated[PeerStateFilter | None, Meta(description="Only peers in this state.")] = None
-    topic_id: Annotated[TopicIdHex | None, Meta(description="Only gossip neighbours in this topic.")] = None
+    topic_id: Annotated[TopicIdText | None, Meta(description="Only gossip neighbours in this topic.")] = None
     endpoint_id: Annotated[EndpointIdText | None, Meta(description="Only this peer.")] = None
     limit: Limit = PAGE_LIMIT
     cursor: Cursor = None

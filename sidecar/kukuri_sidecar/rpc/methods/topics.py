@@ -1,4 +1,4 @@
-"""Methods to join, leave, publish to and list topics."""
+"""Methods to join, leave and publish to topics."""
 
 from __future__ import annotations
 
@@ -8,11 +8,7 @@ from msgspec import Meta, field
 
 from kukuri_sidecar.common_types import (
     MAX_TIMEOUT_MS,
-    PAGE_LIMIT,
-    Cursor,
     Derive,
-    EndpointIdHex,
-    Limit,
     MessageIdHex,
     Mode,
     Params,
@@ -20,7 +16,7 @@ from kukuri_sidecar.common_types import (
     Result,
     Scheme,
     TopicIdHex,
-    TopicPath,
+    TopicIdText,
     TopicState,
 )
 from kukuri_sidecar.errors import (
@@ -36,13 +32,18 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.history import HistoryParams
-from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, literal, page_of, read_peer, read_topic_id
+from kukuri_sidecar.rpc.methods.values import (
+    MS_PER_S,
+    invalid,
+    literal,
+    read_peer,
+    read_topic_id,
+)
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.rendezvous.search import Plan
-    from kukuri_sidecar.node.topics import info as topic_info
     from kukuri_sidecar.wire.ids import TopicId
 
 
@@ -75,7 +76,8 @@ class TopicJoinParams(Params):
         Annotated[str, Meta(min_length=1, max_length=256)] | None,
         Meta(
             description="Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in "
-            "the same topic; upper and lower case differ."
+            "the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: "
+            "case, spaces and Unicode normalisation all matter."
         ),
     ] = None
     derive: Annotated[
@@ -83,10 +85,13 @@ class TopicJoinParams(Params):
         Meta(
             description="How the topic id is computed from the name; all members must use the same. "
             '`blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first '
-            "32 bytes of SHA-512, as distributed-topic-tracker does."
+            "32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: "
+            "BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded."
         ),
     ] = "blake3"
-    topic_id: Annotated[TopicIdHex | None, Meta(description="The topic id itself, instead of a name.")] = None
+    topic_id: Annotated[TopicIdText | None, Meta(description="The topic id itself, instead of a name.")] = (
+        None
+    )
     bootstrap: Annotated[
         Annotated[list[PeerText], Meta(max_length=64)],
         Meta(
@@ -146,12 +151,19 @@ class TopicJoinResult(Result):
     created: Annotated[
         bool, Meta(description="true: the topic is new. false: it was joined or paused before.")
     ]
+    note: Annotated[
+        str | None,
+        Meta(
+            description="A warning in English if the name begins or ends with a space, is not NFC or holds "
+            "invisible characters. The name is used unchanged. Always null with `derive` `folded`."
+        ),
+    ]
 
 
 class TopicLeaveParams(Params):
     """Params of `topic.leave`."""
 
-    topic_id: TopicIdHex
+    topic_id: TopicIdText
     forget: Annotated[
         bool,
         Meta(
@@ -170,7 +182,7 @@ class TopicLeaveResult(Result):
 class TopicPublishParams(Params):
     """Params of `topic.publish`."""
 
-    topic_id: TopicIdHex
+    topic_id: TopicIdText
     payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
     scope: Annotated[
         Literal["swarm", "neighbors"],
@@ -221,94 +233,6 @@ class TopicPublishResult(Result):
     neighbors: Annotated[int, Meta(description="Number of neighbours that the message was handed to.")]
 
 
-class TopicListParams(Params):
-    """Params of `topic.list`."""
-
-    topic_ids: Annotated[
-        Annotated[list[TopicIdHex], Meta(max_length=PAGE_LIMIT)] | None,
-        Meta(description="Only these topics; null: all."),
-    ] = None
-    limit: Limit = PAGE_LIMIT
-    cursor: Cursor = None
-
-
-class TopicInfo(Result):
-    """A joined or paused topic, as listed by `topic.list`."""
-
-    topic_id: TopicIdHex
-    name: Annotated[
-        str | None, Meta(description="The name given to `topic.join`; null if it was joined by id.")
-    ]
-    state: Annotated[
-        TopicState,
-        Meta(
-            description="`joining`: looking for the first neighbour. `joined`: there is at least one "
-            "neighbour. `isolated`: no neighbour at the moment; the search continues. `paused`: left with "
-            "`forget: false`."
-        ),
-    ]
-    mode: Annotated[Mode, Meta(description="The mode in use, see `topic.join`.")]
-    path: Annotated[
-        TopicPath | None,
-        Meta(
-            description="How the neighbours are connected: all `direct`, all through a `relay`, or `mixed`. "
-            "null: no neighbour."
-        ),
-    ]
-    neighbors: Annotated[
-        list[EndpointIdHex],
-        Meta(
-            description="Endpoint ids of the gossip neighbours: the members that this node exchanges "
-            "messages with directly."
-        ),
-    ]
-    known_peers: Annotated[int, Meta(description="Number of peers that this node can try as neighbours.")]
-    missing_bootstrap: Annotated[
-        list[EndpointIdHex], Meta(description="Bootstrap peers that are not connected.")
-    ]
-    remember: Annotated[bool, Meta(description="true: the topic is joined again after a restart.")]
-    max_payload_bytes: Annotated[
-        int, Meta(description="Maximum size of a payload for `topic.publish`, in bytes.")
-    ]
-    join_attempts: Annotated[
-        int, Meta(description="Number of attempts to find a neighbour since the topic was joined.")
-    ]
-    next_attempt_at_ms: Annotated[
-        int | None,
-        Meta(
-            description="Unix time in milliseconds of the next attempt; null: none is scheduled, or one is "
-            "under way."
-        ),
-    ]
-    last_received_ms: Annotated[
-        int | None,
-        Meta(description="Unix time in milliseconds of the last received message; null: none yet."),
-    ]
-    messages_in: Annotated[int, Meta(description="Number of messages delivered to the application.")]
-    messages_out: Annotated[int, Meta(description="Number of messages sent by the application.")]
-    invalid: Annotated[
-        int, Meta(description="Number of messages that were rejected, see the event `topic.invalid`.")
-    ]
-    lagged: Annotated[
-        int,
-        Meta(
-            description="Number of events of this topic that were lost because the application read too "
-            "slowly."
-        ),
-    ]
-    last_error: Annotated[
-        str | None,
-        Meta(description="Error kind of the last failure to reach a member; null after a success."),
-    ]
-
-
-class TopicListResult(Result):
-    """One page of topics, ordered by topic id."""
-
-    topics: Annotated[list[TopicInfo], Meta(description="The topics of this page.")]
-    cursor: Cursor
-
-
 @rpc("topic.join", errors=(InvalidPeer, ModeMismatch))
 async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     """Join a topic, or update the options of a joined topic.
@@ -320,6 +244,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.topics import JoinRequest
+    from kukuri_sidecar.wire.topic_names import name_note
 
     if (params.topic is None) == (params.topic_id is None):
         raise invalid("topic", "exactly one of topic and topic_id is expected")
@@ -346,6 +271,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         mode=literal(joined.mode),
         max_payload_bytes=joined.max_payload_bytes,
         created=joined.created,
+        note=name_note(params.topic) if params.topic and params.derive != "folded" else None,
     )
 
 
@@ -388,42 +314,6 @@ def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
     )
     return TopicPublishResult(
         message_id=published.message_id.hex(), state=published.state, neighbors=published.neighbors
-    )
-
-
-@rpc("topic.list")
-def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
-    """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
-    only = params.topic_ids
-    wanted = None if only is None else [read_topic_id(x, f"topic_ids[{i}]") for i, x in enumerate(only)]
-    topics = call.server.node.topics.list(wanted)
-    page, cursor = page_of(topics, lambda topic: topic.topic_id, params.limit, params.cursor)
-    return TopicListResult(
-        topics=[_topic_info(topic, call.server.feed.missed_of(topic.topic_id.hex())) for topic in page],
-        cursor=cursor,
-    )
-
-
-def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
-    return TopicInfo(
-        topic_id=topic.topic_id.hex(),
-        name=topic.name,
-        state=literal(topic.state),
-        mode=literal(topic.mode),
-        path=literal(topic.path),
-        neighbors=[endpoint_id.hex() for endpoint_id in topic.neighbors],
-        known_peers=topic.known_peers,
-        missing_bootstrap=[endpoint_id.hex() for endpoint_id in topic.missing_bootstrap],
-        remember=topic.remember,
-        max_payload_bytes=topic.max_payload_bytes,
-        join_attempts=topic.join_attempts,
-        next_attempt_at_ms=topic.next_attempt_at_ms,
-        last_received_ms=topic.last_received_ms,
-        messages_in=topic.messages_in,
-        messages_out=topic.messages_out,
-        invalid=topic.invalid,
-        lagged=lagged,
-        last_error=topic.last_error,
     )
 
 

@@ -41,10 +41,11 @@ def read_peer(text: str, index: int | None = None) -> PeerHint:
 
     If ``text`` comes from a list, pass its position as ``index`` to include it in the error.
     """
+    from kukuri_sidecar.wire.pasted import clean_peer
     from kukuri_sidecar.wire.ticket import parse_peer
 
     try:
-        return parse_peer(text)
+        return parse_peer(clean_peer(text))
     except DecodeError as exc:
         where = {} if index is None else {"index": index}
         raise InvalidPeer(
@@ -53,11 +54,12 @@ def read_peer(text: str, index: int | None = None) -> PeerHint:
 
 
 def read_endpoint_id(text: str) -> EndpointId:
-    """Parse the param ``endpoint_id``. Raises InvalidParams."""
-    from kukuri_sidecar.wire.ticket import parse_endpoint_id
+    """Parse the param ``endpoint_id``, which may be any pasted form of a peer. Raises InvalidParams."""
+    from kukuri_sidecar.wire.pasted import clean_peer
+    from kukuri_sidecar.wire.ticket import parse_peer
 
     try:
-        return parse_endpoint_id(text)
+        return parse_peer(clean_peer(text)).endpoint_id
     except DecodeError as exc:
         raise invalid("endpoint_id", exc.reason) from None
 
@@ -68,8 +70,18 @@ def read_topic_id(text: str, path: str) -> TopicId:
 
     try:
         return TopicId.from_hex(text)
-    except DecodeError as exc:
-        raise invalid(path, exc.reason) from None
+    except DecodeError:
+        # Cleaning comes second, because every `topic.publish` call passes through here.
+        from kukuri_sidecar.wire.pasted import clean_id
+    try:
+        return TopicId.from_hex(clean_id(text))
+    except DecodeError:
+        raise invalid(path, "64 hex digits expected: copy all of it") from None
+
+
+def read_topic_ids(texts: Sequence[str]) -> list[TopicId]:
+    """Parse the param ``topic_ids``. Raises InvalidParams."""
+    return [read_topic_id(text, f"topic_ids[{index}]") for index, text in enumerate(texts)]
 
 
 def page_of(

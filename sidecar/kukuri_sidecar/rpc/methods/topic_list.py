@@ -1,0 +1,154 @@
+"""The method that lists topics."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+from msgspec import Meta
+
+from kukuri_sidecar.common_types import (
+    PAGE_LIMIT,
+    Cursor,
+    EndpointIdHex,
+    Limit,
+    Mode,
+    Params,
+    Result,
+    TopicIdHex,
+    TopicIdText,
+    TopicPath,
+    TopicState,
+)
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.methods.values import (
+    literal,
+    page_of,
+    read_topic_ids,
+)
+from kukuri_sidecar.rpc.registry import rpc
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.topics import info as topic_info
+
+
+class TopicListParams(Params):
+    """Params of `topic.list`."""
+
+    topic_ids: Annotated[
+        Annotated[list[TopicIdText], Meta(max_length=PAGE_LIMIT)] | None,
+        Meta(description="Only these topics; null: all."),
+    ] = None
+    limit: Limit = PAGE_LIMIT
+    cursor: Cursor = None
+
+
+class TopicInfo(Result):
+    """A joined or paused topic, as listed by `topic.list`."""
+
+    topic_id: TopicIdHex
+    name: Annotated[
+        str | None, Meta(description="The name given to `topic.join`; null if it was joined by id.")
+    ]
+    state: Annotated[
+        TopicState,
+        Meta(
+            description="`joining`: looking for the first neighbour. `joined`: there is at least one "
+            "neighbour. `isolated`: no neighbour at the moment; the search continues. `paused`: left with "
+            "`forget: false`."
+        ),
+    ]
+    mode: Annotated[Mode, Meta(description="The mode in use, see `topic.join`.")]
+    path: Annotated[
+        TopicPath | None,
+        Meta(
+            description="How the neighbours are connected: all `direct`, all through a `relay`, or `mixed`. "
+            "null: no neighbour."
+        ),
+    ]
+    neighbors: Annotated[
+        list[EndpointIdHex],
+        Meta(
+            description="Endpoint ids of the gossip neighbours: the members that this node exchanges "
+            "messages with directly."
+        ),
+    ]
+    known_peers: Annotated[int, Meta(description="Number of peers that this node can try as neighbours.")]
+    missing_bootstrap: Annotated[
+        list[EndpointIdHex], Meta(description="Bootstrap peers that are not connected.")
+    ]
+    remember: Annotated[bool, Meta(description="true: the topic is joined again after a restart.")]
+    max_payload_bytes: Annotated[
+        int, Meta(description="Maximum size of a payload for `topic.publish`, in bytes.")
+    ]
+    join_attempts: Annotated[
+        int, Meta(description="Number of attempts to find a neighbour since the topic was joined.")
+    ]
+    next_attempt_at_ms: Annotated[
+        int | None,
+        Meta(
+            description="Unix time in milliseconds of the next attempt; null: none is scheduled, or one is "
+            "under way."
+        ),
+    ]
+    last_received_ms: Annotated[
+        int | None,
+        Meta(description="Unix time in milliseconds of the last received message; null: none yet."),
+    ]
+    messages_in: Annotated[int, Meta(description="Number of messages delivered to the application.")]
+    messages_out: Annotated[int, Meta(description="Number of messages sent by the application.")]
+    invalid: Annotated[
+        int, Meta(description="Number of messages that were rejected, see the event `topic.invalid`.")
+    ]
+    lagged: Annotated[
+        int,
+        Meta(
+            description="Number of events of this topic that were lost because the application read too "
+            "slowly."
+        ),
+    ]
+    last_error: Annotated[
+        str | None,
+        Meta(description="Error kind of the last failure to reach a member; null after a success."),
+    ]
+
+
+class TopicListResult(Result):
+    """One page of topics, ordered by topic id."""
+
+    topics: Annotated[list[TopicInfo], Meta(description="The topics of this page.")]
+    cursor: Cursor
+
+
+@rpc("topic.list")
+def topic_list(call: Call, params: TopicListParams) -> TopicListResult:
+    """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
+    wanted = None if params.topic_ids is None else read_topic_ids(params.topic_ids)
+    topics = call.server.node.topics.list(wanted)
+    page, cursor = page_of(topics, lambda topic: topic.topic_id, params.limit, params.cursor)
+    return TopicListResult(
+        topics=[_topic_info(topic, call.server.feed.missed_of(topic.topic_id.hex())) for topic in page],
+        cursor=cursor,
+    )
+
+
+def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
+    return TopicInfo(
+        topic_id=topic.topic_id.hex(),
+        name=topic.name,
+        state=literal(topic.state),
+        mode=literal(topic.mode),
+        path=literal(topic.path),
+        neighbors=[endpoint_id.hex() for endpoint_id in topic.neighbors],
+        known_peers=topic.known_peers,
+        missing_bootstrap=[endpoint_id.hex() for endpoint_id in topic.missing_bootstrap],
+        remember=topic.remember,
+        max_payload_bytes=topic.max_payload_bytes,
+        join_attempts=topic.join_attempts,
+        next_attempt_at_ms=topic.next_attempt_at_ms,
+        last_received_ms=topic.last_received_ms,
+        messages_in=topic.messages_in,
+        messages_out=topic.messages_out,
+        invalid=topic.invalid,
+        lagged=lagged,
+        last_error=topic.last_error,
+    )

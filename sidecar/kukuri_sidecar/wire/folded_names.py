@@ -1,0 +1,47 @@
+"""Folds the spellings of a topic name into one, for the derivation ``folded`` (see docs/input.md).
+
+Topic ids depend on every rule here. Different rules need a derivation with a new name.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import groupby
+from unicodedata import normalize, ucd_3_2_0
+
+from kukuri_sidecar.wire.pasted import INVISIBLE
+
+# Systems and keyboards type different characters for the same sign. Each value is replaced by its key.
+_VARIANTS = {
+    "~": "\u301c\u223c\u2053",
+    "-": "\u2010\u2012\u2013\u2014\u2015\u2212",
+    "'": "\u2018\u2019\u02bc",
+    '"': "\u201c\u201d\u201e",
+    " ": "\t\n\v\f\r\x85\u1680\u2028\u2029",
+    "\N{MIDDLE DOT}": "\u30fb\u2022\u2027",
+    "\N{DOUBLE VERTICAL LINE}": "\u2225",
+    "\N{ARABIC LETTER YEH}": "\u06cc",
+    "\N{ARABIC LETTER KAF}": "\u06a9",
+    "\N{LATIN SMALL LETTER S WITH CEDILLA}": "\u0219",
+    "\N{LATIN SMALL LETTER T WITH CEDILLA}": "\u021b",
+}
+_REPLACEMENTS = {ord(variant): sign for sign, variants in _VARIANTS.items() for variant in variants}
+# Capital sharp s, the Reiwa era sign and Georgian capitals are newer than Unicode 3.2, but in common use.
+_NEWER = re.compile("[\u1e9e\u32ff\u1c90-\u1cba]")
+
+
+def fold_name(name: str) -> str:
+    """Return ``name`` without differences of case, width, spacing and keyboard. The result may be empty."""
+    runs = groupby(re.sub(f"[{INVISIBLE}]", "", name), _is_foldable)
+    folded = "".join(_fold("".join(run)) if is_foldable else "".join(run) for is_foldable, run in runs)
+    return re.sub(" +", " ", folded).strip(" ")
+
+
+def _is_foldable(char: str) -> bool:
+    # The set is fixed, because a newer Python would otherwise fold characters that an older one leaves alone.
+    return ucd_3_2_0.category(char) != "Cn" or _NEWER.match(char) is not None
+
+
+def _fold(text: str) -> str:
+    caseless = normalize("NFKC", normalize("NFKD", text).casefold())
+    return normalize("NFKC", caseless.translate(_REPLACEMENTS))
