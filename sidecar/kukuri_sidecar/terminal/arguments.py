@@ -73,7 +73,7 @@ def make_parser() -> argparse.ArgumentParser:
         )
 
     resolve = _add(commands, "resolve", "find the addresses of an endpoint")
-    resolve.add_argument("id", metavar="ID", help="an endpoint id: 64 hex digits, or base32")
+    resolve.add_argument("id", metavar="ID", help="an endpoint id, ID@HOST:PORT or a ticket")
 
     schema = commands.add_parser("schema", help="write rpc-schema/")
     schema.add_argument("--check", action="store_true", help="compare only; exit 1 when it is stale")

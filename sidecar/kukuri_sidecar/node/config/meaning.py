@@ -8,6 +8,7 @@ from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.proxies import is_proxy_url
 from kukuri_sidecar.node.config.fields import LEAST_CAP_BYTES_PER_S, OFF, Config
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_relay_url
+from kukuri_sidecar.wire.pasted import clean_address
 from kukuri_sidecar.wire.ticket import parse_peer
 
 # A DNS name has at most 253 characters, and "_iroh.<key>." must fit in front of the origin domain.
@@ -106,6 +107,7 @@ def bind_address(text: str | None, field: str) -> SocketAddr | None:
 
 def parse_bind(text: str, field: str) -> SocketAddr:
     """Parse a bind address; port 0 lets the operating system choose."""
+    text = clean_address(text)
     zero = text.endswith(":0")
     try:
         address = SocketAddr.parse(text[:-1] + "1" if zero else text)

@@ -28,6 +28,7 @@ from kukuri_sidecar.proto.dht.secure_id import make_node_id
 from kukuri_sidecar.proto.dht.subnets import is_local
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
+from kukuri_sidecar.wire.pasted import clean_address
 
 MAX_NODES = 4_096  # Each node needs a socket, and a process has a limited number of file descriptors.
 MAX_DELAY_MS = 10_000
@@ -74,6 +75,7 @@ def check_options(
     *, bind: str, bootstrap: Sequence[str], nodes: int, dead: float, delay_ms: int
 ) -> DhtServerOptions:
     """Validate the command line options. Raises InvalidConfig, which names the invalid option."""
+    bootstrap = [clean_address(text) for text in bootstrap]
     for index, text in enumerate(bootstrap):
         try:
             HostPort.parse(text)

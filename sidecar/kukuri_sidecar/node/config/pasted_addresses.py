@@ -1,0 +1,25 @@
+"""Cleans the configuration fields into which people paste peers and addresses."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.wire.pasted import clean_address, clean_peer
+
+
+def with_clean_addresses(config: Config) -> Config:
+    """Return ``config`` with its peers and addresses in the form that the strict parsers accept."""
+    net, dht, dns = config.net, config.dht, config.dns
+    return replace(
+        config,
+        bootstrap_peers=list(map(clean_peer, config.bootstrap_peers)),
+        net=replace(
+            net,
+            bind_v4=net.bind_v4 and clean_address(net.bind_v4),
+            bind_v6=net.bind_v6 and clean_address(net.bind_v6),
+            advertise=list(map(clean_address, net.advertise)),
+        ),
+        dht=replace(dht, bootstrap_nodes=list(map(clean_address, dht.bootstrap_nodes))),
+        dns=replace(dns, servers=list(map(clean_address, dns.servers))),
+    )
