@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.pasted import INVISIBLE
 
 # Systems and keyboards type different characters for the same sign. Each value is replaced by its key.
 _VARIANTS = {
-    "~": "\u301c\u223c\u2053",
+    "~": "\u301c\u223c",
     "-": "\u2010\u2012\u2013\u2014\u2015\u2212",
     "'": "\u2018\u2019\u02bc",
     '"': "\u201c\u201d\u201e",
