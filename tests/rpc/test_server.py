@@ -234,8 +234,8 @@ def running() -> Any:
         ("topic.join", {"topic": "é" * 129}, "invalid_params", {"path": "topic"}),
         ("topic.join", {"topic": "x", "derive": "md5"}, "invalid_params", {"path": "derive"}),
         ("topic.join", {"topic": "x", "rendezvous": {"x": 1}}, "invalid_params", {"path": "rendezvous.x"}),
-        ("topic.join", {"topic_id": TOPIC.upper()}, "invalid_params", {"path": "topic_id"}),
-        ("topic.join", {"topic_id": TOPIC + "\n"}, "invalid_params", {"path": "topic_id"}),
+        ("topic.join", {"topic_id": TOPIC[:-1]}, "invalid_params", {"path": "topic_id"}),
+        ("topic.join", {"topic_id": TOPIC + "0"}, "invalid_params", {"path": "topic_id"}),
         (
             "topic.join",
             {"topic": "x", "max_message_bytes": 511},
