@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kukuri_sidecar.net.clock import wall_ms
+from kukuri_sidecar.node.config.file import ConfigFile
 from kukuri_sidecar.node.config.layers import Layer
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.dht.memory import DhtMemory
@@ -31,7 +32,7 @@ class NodeOptions:
     ephemeral: bool = False
     secret_key_seed: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
-    bundle: bytes | None = None
+    bundle: ConfigFile | None = None
 
 
 def begin(options: NodeOptions, profile: Profile | None) -> StartupState:

@@ -9,6 +9,7 @@ from msgspec import Struct
 
 if TYPE_CHECKING:
     from kukuri_sidecar.events import Event
+    from kukuri_sidecar.node.config.file import ConfigFile
     from kukuri_sidecar.node.live_config import Configured
     from kukuri_sidecar.node.node import Node, ShutdownReport
     from kukuri_sidecar.node.startup import NodeOptions
@@ -22,7 +23,7 @@ Id = str | int | float | None
 class _Server(Protocol):
     """The part of ``rpc.server.Server`` that RPC methods may use. See that class for documentation."""
 
-    bundle: bytes | None
+    bundle: ConfigFile | None
     feed: Feed
     loop_lag_ms: int
 

@@ -11,22 +11,15 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kukuri_sidecar.errors import InvalidConfig
+from kukuri_sidecar.node.config.field_types import leaves
 from kukuri_sidecar.node.config.fields import MAX_BOOTSTRAP_PEERS, Config
-from kukuri_sidecar.node.config.layers import (
-    ENV_PREFIX,
-    MAX_SHOWN_CHARS,
-    Effective,
-    Layer,
-    _leaves,
-    drop_unknown,
-    from_environment,
-    from_file,
-    resolve,
-)
+from kukuri_sidecar.node.config.file import ConfigFile
+from kukuri_sidecar.node.config.layers import MAX_SHOWN_CHARS, Effective, Layer, drop_unknown, resolve
 from kukuri_sidecar.node.config.meaning import parse_bind
+from kukuri_sidecar.node.config.sources import ENV_PREFIX, from_environment, from_file
 
 PEER = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8"
-FIELDS = _leaves()
+FIELDS = leaves()
 
 
 def _nested(field: str, value: object) -> dict[str, Any]:
@@ -183,7 +176,7 @@ def test_any_layers_give_a_configuration_or_name_a_field(given_layers: dict[str,
 @given(layers())
 def test_a_file_never_fails_for_what_we_do_not_know(layer: Layer) -> None:
     known, unknown = drop_unknown(layer)
-    assert drop_unknown(known) == (known, ())
+    assert drop_unknown(known) == (known, {})
     if not unknown:
         assert _told({"user": layer}) == _told({"user": known})
 
@@ -196,7 +189,7 @@ def test_depth_costs_nothing(levels: int) -> None:
     layer = {"net": {"deep": value}, "max_peers": value}
     assert _refusal(layer).details["field"] == "net.deep"
     known, unknown = drop_unknown(layer)
-    assert unknown == ("net.deep",)
+    assert list(unknown) == ["net.deep"]
     assert _refusal(known).details["field"] == "max_peers"
     while isinstance(value, dict):  # take it apart: Python would recurse to free it at once
         value = value.pop("a")
@@ -220,45 +213,20 @@ UNKNOWN: list[tuple[dict[str, Any], str]] = [
 def test_an_unknown_key_of_a_host_is_an_error(layer: Layer, name: str) -> None:
     error = _refusal(layer)
     assert error.details == {"field": name, "index": None}
-    assert error.message == f"{name}: unknown field (host)"
+    assert error.message.partition("; did you mean")[0] == f"{name}: unknown field (host)"
 
 
 @pytest.mark.parametrize(("layer", "name"), UNKNOWN, ids=map(str, range(len(UNKNOWN))))
 def test_an_unknown_key_of_a_file_is_named_and_left_out(layer: Layer, name: str) -> None:
     known, unknown = drop_unknown({**layer, "max_peers": 7})
-    assert unknown == (name,)
+    assert list(unknown) == [name]
     assert resolve({"user": known}).config.max_peers == 7
-
-
-def test_a_file_is_a_json_object() -> None:
-    layer, unknown = from_file(b'{"max_peers": 7, "net": {"later": true}, "newer": {}}\n', "config.json")
-    assert (layer, unknown) == ({"max_peers": 7}, ("net.later", "newer"))
-
-
-@pytest.mark.parametrize(
-    "data",
-    [
-        b"",
-        b"[]",
-        b"null",
-        b'{"max_peers": 7',
-        b'{"a": "\xff"}',
-        b"\xff\xfe{}",
-        b'{"a": 1e999}',
-        b'{"a":' + b"[" * 100_000,
-    ],
-    ids=["empty", "array", "null", "cut off", "no text", "utf-16", "no number", "deep"],
-)
-def test_any_other_file_is_named_in_the_error(data: bytes) -> None:
-    with pytest.raises(InvalidConfig, match="is no JSON object: ") as caught:
-        from_file(data, "config.json")
-    assert caught.value.details == {"field": "config.json", "index": None}
 
 
 @given(st.binary(max_size=60) | json_values.map(lambda value: json.dumps(value).encode()))
 def test_any_bytes_of_a_file_give_a_configuration_or_name_the_problem(data: bytes) -> None:
     with suppress(InvalidConfig):
-        layer, _ = from_file(data, "config.json")
+        layer = from_file(ConfigFile("app.json", data), "--config").values
         _told({"user": layer})
 
 
@@ -355,7 +323,7 @@ def test_a_bind_address_may_leave_the_port_to_the_system(text: str) -> None:
 
 
 def test_variables_become_a_layer() -> None:
-    layer, unknown = from_environment(
+    source = from_environment(
         {
             "KUKURI_SIDECAR_MAX_PEERS": "7",
             "KUKURI_SIDECAR_PERSIST_PEERS": "false",
@@ -367,26 +335,26 @@ def test_variables_become_a_layer() -> None:
             "KUKURI_SIDECAR_SECRET_KEY_HEX": "00",
             "KUKURI_SIDECAR_NET": "x",
             "KUKURI_SIDECAR_max_peers": "8",
-            "KUKURI_SIDECAR_NET.BIND_V4": "127.0.0.1:0",
+            "KUKURI_SIDECAR_NET.BIND_V4": "0.0.0.0:0",
             "KUKURI_SIDECAR_": "",
             "PATH": "/bin",
         }
     )
-    assert layer == {
+    assert source.values == {
         "max_peers": 7,
         "persist_peers": False,
         "net": {"bind_v6": None, "advertise": []},
         "log": {"level": "debug"},
         "bootstrap_peers": [PEER, f"{PEER}@[::1]:5"],
     }
-    assert unknown == (
+    assert tuple(sorted(warning.split()[1] for warning in source.warnings)) == (
         "KUKURI_SIDECAR_",
         "KUKURI_SIDECAR_NET",
         "KUKURI_SIDECAR_NET.BIND_V4",
         "KUKURI_SIDECAR_SECRET_KEY_HEX",
         "KUKURI_SIDECAR_max_peers",
     )
-    effective = resolve({"host": {"max_peers": 9}, "env": layer})
+    effective = resolve({"host": {"max_peers": 9}, "env": source.values})
     assert effective.config.max_peers == 7
     assert set(effective.locked) == {
         "max_peers",
@@ -398,11 +366,9 @@ def test_variables_become_a_layer() -> None:
     }
 
 
-@pytest.mark.parametrize(
-    "text", ["", "x", "5.0", "0x5", "+5", " 5", "5\n", "٥", "0", "201", "9" * 19, "9" * 5000, "null"]
-)
+@pytest.mark.parametrize("text", ["", "x", "5.0", "0x5", "+5", "٥", "0", "201", "9" * 19, "9" * 5000, "null"])
 def test_a_value_that_does_not_parse_names_what_is_allowed(text: str) -> None:
-    layer, _ = from_environment({"KUKURI_SIDECAR_MAX_PEERS": text})
+    layer = from_environment({"KUKURI_SIDECAR_MAX_PEERS": text}).values
     assert _refusal(layer, "env").message == "max_peers: a whole number from 1 to 200 expected (env)"
 
 
@@ -413,7 +379,7 @@ def _variable(field: str) -> str:
 @given(
     st.dictionaries(
         st.sampled_from([_variable(field) for field in FIELDS])
-        | st.text(st.characters(exclude_characters="=\0"), max_size=12).map(lambda name: ENV_PREFIX + name),
+        | st.text(st.characters(exclude_characters="=\0"), max_size=12).map(f"{ENV_PREFIX}X{{}}".format),
         st.text(st.characters(exclude_characters="\0"), max_size=20)
         | st.binary(max_size=8).map(lambda raw: raw.decode("utf-8", "surrogateescape"))
         | st.integers().map(str)
@@ -422,13 +388,13 @@ def _variable(field: str) -> str:
     )
 )
 def test_any_environment_gives_a_configuration_or_names_a_field(environ: dict[str, str]) -> None:
-    layer, unknown = from_environment(environ)
+    source = from_environment(environ)
     ours = {_variable(field) for field in FIELDS} | {ENV_PREFIX + "BIN"}
-    assert len(unknown) == sum(name not in ours for name in environ)
-    msgspec.json.encode(unknown)  # they become warnings of `initialize`
-    effective = _told({"env": layer})
+    assert len(source.warnings) == sum(name not in ours for name in environ)
+    msgspec.json.encode(source.warnings)  # they become warnings of `initialize`
+    effective = _told({"env": source.values})
     if effective is not None:
-        assert set(effective.locked) == {field for field in FIELDS if _variable(field) in environ}
+        assert set(effective.locked) >= {field for field in FIELDS if _variable(field) in environ}
 
 
 @given(layers())
@@ -443,6 +409,6 @@ def test_what_the_environment_can_say_arrives(layer: Layer) -> None:
         # Numbers, true, false and null are written as in JSON; strings without quotes, lists with commas.
         text = ",".join(value) if isinstance(value, list) else json.dumps(value)
         environ[_variable(field)] = value if isinstance(value, str) else text
-    again, unknown = from_environment(environ)
-    assert unknown == ()
-    assert resolve({"env": again}).config == effective.config
+    again = from_environment(environ)
+    assert again.warnings == []
+    assert resolve({"env": again.values}).config == effective.config

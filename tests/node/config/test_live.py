@@ -13,8 +13,8 @@ import msgspec
 import pytest
 
 from kukuri_sidecar.errors import InvalidConfig, StorageError
-from kukuri_sidecar.node.config.layers import _leaves
-from kukuri_sidecar.node.config.settings import CONFIG_FILE
+from kukuri_sidecar.node.config.field_types import leaves
+from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile
 from kukuri_sidecar.node.discovery.discovery import Recipe, Source
 from kukuri_sidecar.node.discovery.publisher import Publishing
 from kukuri_sidecar.node.discovery.sources import wanted_sources
@@ -198,7 +198,7 @@ PROOFS: dict[str, Proof] = {
 ELSEWHERE = {"dns.public_fallback": "tests/e2e/test_public_servers.py"} | dict.fromkeys(
     ("log.level", "log.format", "log.modules", "enable_local"), "tests/e2e/test_config.py"
 )
-FIELDS = _leaves()
+FIELDS = leaves()
 
 
 @pytest.fixture
@@ -210,7 +210,7 @@ def anyio_backend() -> str:
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
     """A running node whose lowest configuration layer restricts it to this machine."""
-    options = NodeOptions(data_dir=tmp_path, bundle=json.dumps(LOOPBACK).encode())
+    options = NodeOptions(data_dir=tmp_path, bundle=ConfigFile("app.json", json.dumps(LOOPBACK).encode()))
     node = await Node.open(options, lambda _: None)
     async with anyio.create_task_group() as tasks:
         await tasks.start(node.run)

@@ -10,8 +10,9 @@ import pytest
 
 from kukuri_sidecar.errors import EnvLocked, InvalidConfig, StorageError
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile
 from kukuri_sidecar.node.config.layers import Layer
-from kukuri_sidecar.node.config.settings import CONFIG_FILE, Settings
+from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.storage.profile import Profile
 
 Json = dict[str, Any]  # any JSON object
@@ -26,7 +27,9 @@ def settings(
     profile: Profile | None = None, *, bundle: Json | None = None, host: Json | None = None
 ) -> Settings:
     return Settings(
-        bundle=None if bundle is None else json.dumps(bundle).encode(), host=host or {}, profile=profile
+        bundle=None if bundle is None else ConfigFile("app.json", json.dumps(bundle).encode()),
+        host=host or {},
+        profile=profile,
     )
 
 
@@ -122,7 +125,7 @@ def test_a_bundle_that_makes_no_sense_is_named(bundle: Any, field: str) -> None:
 
 def test_a_variable_that_does_not_parse_names_what_is_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KUKURI_SIDECAR_DHT__MODE", "on")
-    with pytest.raises(InvalidConfig, match=r"dht\.mode: one of auto, server, client expected \(env\)"):
+    with pytest.raises(InvalidConfig, match=r'MODE="on": dht\.mode: one of auto, server, client expected'):
         settings()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 
 import msgspec
@@ -10,20 +9,10 @@ from msgspec import Struct
 
 from kukuri_sidecar.errors import EnvLocked, StorageError
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.config.layers import (
-    Effective,
-    Layer,
-    changes_of,
-    decode,
-    from_environment,
-    from_file,
-    resolve,
-    value_of,
-    with_changes,
-)
+from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, replace_target
+from kukuri_sidecar.node.config.layers import Effective, Layer, changes_of, resolve, value_of, with_changes
+from kukuri_sidecar.node.config.sources import load, merge, user_file
 from kukuri_sidecar.node.storage.profile import Profile
-
-CONFIG_FILE = "config.json"
 
 
 class ConfigChange(Struct, frozen=True):
@@ -40,23 +29,17 @@ class ConfigChange(Struct, frozen=True):
 class Settings:
     """Holds all configuration layers. The constructor and ``save`` block on disk I/O: use a thread."""
 
-    def __init__(self, *, bundle: bytes | None, host: Layer, profile: Profile | None) -> None:
+    def __init__(self, *, bundle: ConfigFile | None, host: Layer, profile: Profile | None) -> None:
         """Merge the given layers with the profile's configuration file and the environment variables.
 
         Raises InvalidConfig or StorageError.
         """
         self._profile = profile
-        self.warnings: list[str] = []
-        user = self._from_file(profile.read(CONFIG_FILE) if profile else None, CONFIG_FILE)
-        env, strangers = from_environment(os.environ)
-        self.warnings += [f"environment: {name} names no configuration field" for name in strangers]
-        self._layers: dict[str, Layer] = {
-            "bundle": self._from_file(bundle, "--config"),
-            "user": user,
-            "host": host,
-            "env": env,
-        }
-        self.effective = resolve(self._layers)
+        sources = load(bundle, profile.path if profile else None)
+        sources["host"].values.update(host)
+        self.warnings = [warning for source in sources.values() for warning in source.warnings]
+        self._layers: dict[str, Layer] = {name: source.values for name, source in sources.items()}
+        self.effective = merge(sources)
 
     @property
     def config(self) -> Config:
@@ -84,21 +67,25 @@ class Settings:
 
         The rest of the file is preserved, including fields written by newer releases. Raises StorageError.
         """
+        from kukuri_sidecar.node.config.syntax import ConfigSyntaxError, parse
+
         if self._profile is None:
             return False
-        data = self._profile.read(CONFIG_FILE)
+        file = user_file(self._profile.path)
         try:
-            before: Layer = {} if data is None else decode(data)
-        except (msgspec.MsgspecError, RecursionError):
-            raise StorageError(f"{CONFIG_FILE} has become unreadable", operation="read") from None
-        text = msgspec.json.format(msgspec.json.encode(with_changes(before, change.patch)), indent=2)
-        self._profile.write(CONFIG_FILE, text + b"\n")
+            before = parse(file)[0] if file else {}
+        except ConfigSyntaxError as exc:
+            raise StorageError(str(exc), operation="read") from None
+        data = msgspec.json.format(msgspec.json.encode(with_changes(before, change.patch)), indent=2) + b"\n"
+        path = self._profile.path / CONFIG_FILE
+        try:
+            if path.is_symlink():
+                replace_target(path, data)
+            else:
+                self._profile.write(CONFIG_FILE, data)
+        except OSError as exc:
+            raise StorageError(f"cannot write {CONFIG_FILE}: {exc.strerror}", operation="write") from exc
         return True
-
-    def _from_file(self, data: bytes | None, name: str) -> Layer:
-        known, unknown = ({}, ()) if data is None else from_file(data, name)
-        self.warnings += [f"{name}: unknown key {key} ignored" for key in unknown]
-        return known
 
     def accept(self, change: ConfigChange) -> None:
         """Apply a proposed change."""

@@ -23,6 +23,7 @@ from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid
 from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.node.config.file import ConfigFile
     from kukuri_sidecar.node.node import ShutdownReport
     from kukuri_sidecar.node.startup import NodeOptions
 
@@ -238,7 +239,7 @@ def rpc_discover(call: Call) -> Raw:
     return Raw(call.server.openrpc)
 
 
-def _node_options(params: InitializeParams, bundle: bytes | None) -> NodeOptions:
+def _node_options(params: InitializeParams, bundle: ConfigFile | None) -> NodeOptions:
     from pathlib import Path
 
     from kukuri_sidecar.node.startup import NodeOptions

@@ -1,0 +1,71 @@
+"""Looks up the names and types of the configuration fields, and describes the values that they accept."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache
+from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+
+from msgspec import Meta, Struct
+
+from kukuri_sidecar.node.config.fields import Config
+
+# Key: the name of a field or of a group of fields. Value: the field's type annotation, or the group's nested
+# schema. The value type is Any because Python has no static type for annotations.
+Schema = dict[str, Any]
+
+
+@cache
+def schema(struct: type[Struct] = Config) -> Schema:
+    """Return the type annotations of a struct's fields, with a nested dict for each group."""
+    return {
+        name: schema(annotation)
+        if isinstance(annotation, type) and issubclass(annotation, Struct)
+        else annotation
+        for name, annotation in get_type_hints(struct, include_extras=True).items()
+    }
+
+
+@cache
+def leaves() -> dict[str, Any]:
+    """Return the type annotation of every configuration field, keyed by dotted name (``net.bind_v4``)."""
+
+    def walk(group: Schema, prefix: str) -> Iterator[tuple[str, Any]]:
+        for name, annotation in group.items():
+            if isinstance(annotation, dict):
+                yield from walk(annotation, f"{prefix}{name}.")
+            else:
+                yield f"{prefix}{name}", annotation
+
+    return dict(walk(schema(), ""))
+
+
+def is_known(path: Sequence[str]) -> bool:
+    """Return whether a path of keys, such as ``["net", "bind_v4"]``, leads to a field or a group."""
+    found: Any = schema()
+    for key in path:
+        if not isinstance(found, dict) or key not in found:
+            return False
+        found = found[key]
+    return True
+
+
+def bare(annotation: Any) -> Any:
+    """Return a type annotation without its ``Annotated`` metadata."""
+    return get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
+
+
+def allowed(annotation: Any) -> str:
+    """Describe the values that a field accepts."""
+    meta = Meta()
+    if get_origin(annotation) is Annotated:
+        annotation, meta = get_args(annotation)[:2]
+    if get_origin(annotation) is Literal:
+        return "one of " + ", ".join(get_args(annotation))
+    if get_origin(annotation) is list:
+        return f"a list of at most {meta.max_length} strings"
+    if annotation is int:
+        return f"a whole number from {meta.ge} to {meta.le}"
+    if annotation is str:
+        return f"a string that matches {meta.pattern}" if meta.pattern else "a string"
+    return "true or false" if annotation is bool else "a string or null"

@@ -1,0 +1,91 @@
+"""Disk access for configuration files: the one named by ``--config``, and the profile's ``config.json``."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from contextlib import suppress
+from typing import NamedTuple
+
+CONFIG_FILE = "config.json"
+# This equals the size limit of the other profile files. A configuration with every list full has 300 KB.
+MAX_CONFIG_BYTES = 8 << 20
+
+
+class ConfigFile(NamedTuple):
+    """The bytes of a configuration file, and the name that error messages use for the file."""
+
+    name: str
+    data: bytes
+
+
+def read_bundle(path: str, *, allow_pipe: bool) -> ConfigFile:
+    """Read the file named by ``--config``. Raises OSError, whose ``strerror`` is a complete message."""
+    try:
+        # Shells do not expand the tilde in --config=~/app.json.
+        data = _read(os.path.expanduser(path), allow_pipe=allow_pipe)
+    except OSError as exc:
+        raise OSError(exc.errno, f'--config "{printable(path)}": {exc.strerror}') from None
+    return ConfigFile(printable(os.path.basename(path)), data)
+
+
+def read_from_profile(folder: os.PathLike[str]) -> ConfigFile | None:
+    """Read a profile's configuration file; return None if it has none. Raises OSError."""
+    path = os.path.join(folder, CONFIG_FILE)
+    try:
+        os.lstat(path)  # unlike stat, this succeeds for a dangling link, which must be reported
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    return ConfigFile(CONFIG_FILE, _read(path, allow_pipe=False))
+
+
+def replace_target(link: os.PathLike[str], data: bytes) -> None:
+    """Atomically replace the file that a symbolic link points to, and keep its mode. Raises OSError."""
+    target = os.path.realpath(link)
+    mode = stat.S_IMODE(os.stat(target).st_mode)
+    temporary = f"{target}.{os.urandom(4).hex()}.tmp"
+    try:
+        with open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        with suppress(OSError):  # some file systems have no modes
+            os.chmod(temporary, mode)
+        os.replace(temporary, target)
+    finally:
+        with suppress(OSError):
+            os.unlink(temporary)
+
+
+def _read(path: str, *, allow_pipe: bool) -> bytes:
+    if not path.strip():
+        raise OSError(errno.ENOENT, "the path is empty")
+    try:
+        mode = os.stat(path).st_mode
+    except FileNotFoundError:
+        raise OSError(errno.ENOENT, _why_missing(path)) from None
+    if stat.S_ISDIR(mode):
+        raise OSError(errno.EISDIR, "it is a folder, not a file")
+    if not allow_pipe and not stat.S_ISREG(mode):
+        raise OSError(errno.EINVAL, "it is a pipe or device, not a regular file")
+    with open(path, "rb") as file:
+        data = file.read(MAX_CONFIG_BYTES + 1)
+    if len(data) > MAX_CONFIG_BYTES:
+        raise OSError(errno.EFBIG, f"the file is larger than {MAX_CONFIG_BYTES >> 20} MiB")
+    return data
+
+
+def _why_missing(path: str) -> str:
+    if os.path.islink(path):
+        return "it is a symbolic link to a file that does not exist"
+    # Notepad appends .txt, and Explorer hides extensions.
+    for suffix in (".txt", ".json"):
+        if os.path.exists(path + suffix):
+            return f"No such file, but there is one with {suffix} appended"
+    return "No such file or directory"
+
+
+def printable(text: str) -> str:
+    """Escape invisible characters and undecodable bytes, so that an error message can show them."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

@@ -1,0 +1,163 @@
+"""Loads the configuration layers that people write: the two files and the environment variables.
+
+The parsers and the spelling check are imported on demand, because most hosts need none of them.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from kukuri_sidecar.errors import InvalidConfig, StorageError
+from kukuri_sidecar.node.config.field_types import leaves
+from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, read_from_profile
+from kukuri_sidecar.node.config.layers import Effective, drop_unknown, put, resolve, shown
+
+ENV_PREFIX = "KUKURI_SIDECAR_"
+MAX_VALUE_CHARS = 400  # An error shows this much of a variable's value, which is enough for a ticket.
+
+
+class ConfigSource(Struct):
+    """One layer's values, with what is needed to explain mistakes in them."""
+
+    values: dict[str, object] = {}
+    # Key: a dotted field name. Value: the file position or the variable that sets the field.
+    locations: dict[str, str] = {}
+    # These messages report unknown keys that resemble no field.
+    ignored: list[str] = []
+    # Key: a message about a misspelt name. Value: a sentence that says whether the setting takes effect.
+    misspelt: dict[str, str] = {}
+
+    @property
+    def warnings(self) -> list[str]:
+        """The messages for the result of ``initialize``."""
+        return [f"{message} {outcome}" for message, outcome in self.misspelt.items()] + self.ignored
+
+    def add_misspelt(self, message: str, field: str, value: object, *, is_negated: bool) -> None:
+        """Record a misspelling of ``field``. Apply it if it is a restriction and the field is not yet set."""
+        from kukuri_sidecar.node.config.unknown_keys import restriction
+
+        self.misspelt[message] = "It is ignored."
+        change = restriction(field, value, is_negated=is_negated)
+        has_valid_group = isinstance(self.values.get(field.rpartition(".")[0], {}), dict)
+        if change and has_valid_group and field not in self.locations:
+            put(self.values, field, change[field])
+            self.locations[field] = message
+            # Only a substituted value is shown, because the user's own value may contain a password.
+            used = "its value" if change[field] == value else msgspec.json.encode(change[field]).decode()
+            self.misspelt[message] = f"To be safe, {field} is set to {used}."
+
+
+def load(bundle: ConfigFile | None, folder: Path | None) -> dict[str, ConfigSource]:
+    """Return all layers in increasing priority; ``host`` is empty. Raises InvalidConfig or StorageError.
+
+    ``folder`` is the profile, if there is one.
+    """
+    return {
+        "bundle": from_file(bundle, "--config") if bundle else ConfigSource(),
+        "user": _from_profile(folder) if folder else ConfigSource(),
+        "host": ConfigSource(),
+        "env": from_environment(os.environ),
+    }
+
+
+def merge(sources: Mapping[str, ConfigSource]) -> Effective:
+    """Merge the layers. An InvalidConfig names the file position or the variable that holds the bad value."""
+    try:
+        return resolve({name: source.values for name, source in sources.items()})
+    except InvalidConfig as exc:
+        field = str(exc.details["field"])
+        for name, source in reversed(list(sources.items())):
+            group, _, leaf = field.rpartition(".")
+            values = source.values.get(group) if group else source.values
+            is_set = isinstance(values, dict) and leaf in values
+            # A type error ends with its layer's name. Other errors concern the highest layer with the field.
+            if exc.message.endswith(f"({name})") or (is_set and field in leaves()):
+                if location := source.locations.get(field):
+                    message = f"{location}: {exc.message.removesuffix(f' ({name})')}"
+                    raise InvalidConfig(message, **exc.details) from None
+                break
+        raise
+
+
+def user_file(folder: Path) -> ConfigFile | None:
+    """Read the profile's configuration file, if it has one. Raises StorageError."""
+    try:
+        return read_from_profile(folder)
+    except OSError as exc:
+        raise StorageError(f"cannot read {CONFIG_FILE}: {exc.strerror}", operation="read") from exc
+
+
+def from_file(file: ConfigFile, error_field: str) -> ConfigSource:
+    """Parse a configuration file. A syntax error raises InvalidConfig with ``error_field`` as its field."""
+    from kukuri_sidecar.node.config.syntax import ConfigSyntaxError, parse
+
+    try:
+        document, locations = parse(file)
+    except ConfigSyntaxError as exc:
+        raise InvalidConfig(str(exc), field=error_field, index=None) from None
+    known, unknown = drop_unknown(document)
+    source = ConfigSource(known, locations)
+    for outer_key, outer_value in unknown.items():
+        from kukuri_sidecar.node.config.spelling import suggestion
+        from kukuri_sidecar.node.config.unknown_keys import guesses
+
+        found = list(guesses(outer_key, outer_value))
+        for key, value, field, is_negated in found:
+            message = f"{file.name}: unknown key {shown(key)}; {suggestion(field)}"
+            source.add_misspelt(message, field, value, is_negated=is_negated)
+        if not found or isinstance(outer_value, dict):
+            rest = "the rest of " if found else ""
+            source.ignored.append(f"{file.name}: {rest}unknown key {shown(outer_key)} ignored")
+    return source
+
+
+def from_environment(environ: Mapping[str, str]) -> ConfigSource:
+    """Read the ``KUKURI_SIDECAR_*`` variables. ``KUKURI_SIDECAR_BIN`` is skipped: only clients use it."""
+    source = ConfigSource()
+    fields = {variable_of(field): field for field in leaves()}
+    unknown = {}
+    # Sorting puts upper case first, so the documented spelling wins if a variable is set twice.
+    for variable, text in sorted(environ.items()):
+        name = variable.strip().upper()
+        if (field := fields.get(name)) and field not in source.locations:
+            from kukuri_sidecar.node.config.variables import parse_value, redact
+
+            put(source.values, field, parse_value(field, text))
+            source.locations[field] = f'{shown(variable)}="{shown(redact(field, text), MAX_VALUE_CHARS)}"'
+        elif name.startswith(ENV_PREFIX) and name != ENV_PREFIX + "BIN":
+            unknown[variable] = text
+    for variable, text in unknown.items():
+        _add_unknown_variable(source, shown(variable), text)
+    return source
+
+
+def variable_of(field: str) -> str:
+    """Return the name of the environment variable that sets a field."""
+    return ENV_PREFIX + field.upper().replace(".", "__")
+
+
+def _add_unknown_variable(source: ConfigSource, variable: str, text: str) -> None:
+    from kukuri_sidecar.node.config.spelling import probable_field
+    from kukuri_sidecar.node.config.variables import parse_value
+
+    message = f"environment: {variable} names no configuration field"
+    if guess := probable_field(variable[len(ENV_PREFIX) :].lstrip("_").replace("__", ".")):
+        field, is_negated = guess
+        message += f"; did you mean {variable_of(field)}?"
+        source.add_misspelt(message, field, parse_value(field, text), is_negated=is_negated)
+    else:
+        source.ignored.append(message)
+
+
+def _from_profile(folder: Path) -> ConfigSource:
+    if file := user_file(folder):
+        return from_file(file, CONFIG_FILE)
+    # Notepad appends .txt, and Explorer hides extensions.
+    names = [name for name in (f"{CONFIG_FILE}.txt", f"{CONFIG_FILE}.json") if (folder / name).exists()]
+    messages = [f"the profile has a file {name}; did you mean {CONFIG_FILE}?" for name in names]
+    return ConfigSource(misspelt=dict.fromkeys(messages, "It is ignored."))

@@ -1,0 +1,65 @@
+"""Guesses which configuration field an unknown key stands for."""
+
+from __future__ import annotations
+
+import re
+from difflib import get_close_matches
+from functools import cache
+from unicodedata import normalize
+
+from kukuri_sidecar.node.config.field_types import leaves
+
+# At this similarity ratio, "enable_dth" matches "enable_dht", but "enable_tls" does not match "enable_dns".
+_CUTOFF = 0.8
+# Key: a feature as people name it in keys such as "use_dht". Value: the field that turns the feature off.
+_FEATURES = {
+    "dht": "enable_dht",
+    "dns": "enable_dns",
+    "pkarr": "enable_pkarr",
+    "local": "enable_local",
+    "mdns": "enable_local",
+    "relay": "relay.mode",
+    "upnp": "net.port_mapping",
+}
+_NEGATIVE_FORMS = ("disable{}", "no{}", "{}disabled")
+_POSITIVE_FORMS = ("enable{}", "use{}", "{}enabled")
+
+
+def probable_field(key: str) -> tuple[str, bool] | None:
+    """Return the field that a dotted key resembles, and whether the key negates it (``disable_dht``).
+
+    A key that starts with one of ``_/#$`` counts as a comment and resembles nothing.
+    """
+    if re.search(r"(^|\.)[_/#$]", key):
+        return None
+    if field := _FEATURES.get(_fold(key)):
+        return field, False
+    spellings, parts = _spellings(), key.split(".")
+    # Outer names are dropped, because a key may be in the wrong group or inside a wrapper object.
+    names = [_fold("".join(parts[-count:])) for count in (2, 1)]
+    matches = [name for name in names if name in spellings]
+    matches = matches or get_close_matches(names[0], spellings, 1, _CUTOFF)
+    return spellings[matches[0]] if matches else None
+
+
+def suggestion(field: str) -> str:
+    """Return a "did you mean" question that shows how ``field`` is nested in JSON."""
+    return "did you mean " + " inside ".join(f'"{name}"' for name in reversed(field.split("."))) + "?"
+
+
+@cache
+def _spellings() -> dict[str, tuple[str, bool]]:
+    spellings = {_fold(field): (field, False) for field in leaves()}
+    short_names = [field.rpartition(".")[2] for field in leaves()]
+    for field, name in zip(leaves(), short_names, strict=True):
+        # A single word such as "urls" is too common to identify a field without its group.
+        if "_" in name and short_names.count(name) == 1:
+            spellings[_fold(name)] = field, False
+    for feature, field in _FEATURES.items():
+        for form in _POSITIVE_FORMS + _NEGATIVE_FORMS:
+            spellings[form.format(feature)] = field, form in _NEGATIVE_FORMS
+    return spellings
+
+
+def _fold(name: str) -> str:
+    return re.sub(r"[\W_]", "", normalize("NFKC", name).casefold())

@@ -1,0 +1,205 @@
+"""Configuration files as editors and shells save them: each is read correctly, or refused with the cause."""
+
+import json
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kukuri_sidecar.errors import InvalidConfig, StorageError
+from kukuri_sidecar.node.config.file import CONFIG_FILE, MAX_CONFIG_BYTES, ConfigFile, read_bundle
+from kukuri_sidecar.node.config.settings import Settings
+from kukuri_sidecar.node.config.syntax import MAX_DEPTH
+from kukuri_sidecar.node.storage.profile import Profile
+from peers.sidecar import LOOPBACK, RpcError, node, sidecar
+
+INTERFACE = "\u30a4\u30fc\u30b5 \u201c2\u201d, // \U0001f310"
+TEXT = f'{{\n  "max_peers": 7,\n  "local": {{"interfaces": ["{INTERFACE}"]}}\n}}\n'
+
+
+def nested(depth: int) -> str:
+    return '{"x":' + "[" * (depth - 1) + "]" * (depth - 1) + "," + TEXT[1:]
+
+
+READ = {
+    **{
+        f"{encoding} {bom!a} {newline!a}": (bom + TEXT.replace("\n", newline)).encode(encoding)
+        for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+        for bom in ("", "\ufeff")
+        for newline in ("\n", "\r\n", "\r")
+    },
+    "two byte order marks": f"\ufeff\ufeff{TEXT}".encode(),
+    "Ctrl-Z": f"{TEXT}\x1a".encode(),
+    "tabs and blank lines": ("\n\n" + TEXT.replace("  ", "\t") + " \n").encode(),
+    "escapes": json.dumps(json.loads(TEXT)).encode(),
+    "comment keys": ('{"//": "a", "//": "b",' + TEXT[1:]).encode(),
+    "below the depth limit": nested(MAX_DEPTH - 1).encode(),
+    "at the depth limit": nested(MAX_DEPTH).encode(),
+}
+
+# Each row holds a file's text and the start of the error message after the file's name.
+MISTAKES = [
+    ("", ": the file is empty"),
+    (" \n", ": the file is empty"),
+    ('{\n "a": 1\n "b": 2\n}', ", line 3, column 2: a comma or closing bracket is missing"),
+    ('{\n "a": 1,\n}', ", line 2, column 8: remove the comma"),
+    ('{"a": [1, ]}', ", line 1, column 9: remove the comma"),
+    ("{\n // off\n}", ", line 2, column 2: JSON allows no comments"),
+    ('{"\u671d": 1 /* x */}', ", line 1, column 9: JSON allows no comments"),
+    ("# mine\n{}", ", line 1, column 1: JSON allows no comments"),
+    ("{\u201ca\u201d: 1}", ", line 1, column 2: a curly quote"),
+    ('{"a": "b\u201d,\n"c": 1}', ", line 1, column 9: a curly quote"),
+    ("'{\"a\": 1}'", ", line 1, column 1: a single quote"),
+    ('{\n\u3000"a": 1}', ", line 2, column 1: a full-width space"),
+    ('{"a"\uff1a1}', ", line 1, column 5: the character U+FF1A (fullwidth colon)"),
+    ('{"a":\u00a01}', ", line 1, column 6: the character U+00A0 (no-break space)"),
+    ("{a: 1}", ", line 1, column 2: a key in double quotes"),
+    ('{"a" = 1}', ", line 1, column 6: a colon is missing"),
+    ('{"a": False}', ", line 1, column 7: write true, false and null in lower case"),
+    ('{"a": off}', ", line 1, column 7: a JSON value expected"),
+    ('{"a": "C:\\Users"}', ", line 1, column 10: an invalid escape"),
+    ('{"a": "b\n}', ", line 1, column 9: a line break or tab inside a string"),
+    ('{"a": "b', ", line 1, column 7: the closing quote"),
+    ('{"a": 1', ", line 1, column 8: the file ends too early"),
+    ("{}\n{}", ", line 2, column 1: text after the end"),
+    ("{\\rtf1\\ansi", ", line 1, column 2: this is rich text"),
+    ("\n[]", ", line 2, column 1: a JSON object in { } expected"),
+    ("null", ", line 1, column 1: a JSON object in { } expected"),
+    ('{"a": NaN}', ", line 1, column 7: a number that JSON cannot hold"),
+    ('{"a": 1e999}', ", line 1, column 7: a number that JSON cannot hold"),
+    ('{"a": "\\ud83d"}', ", line 1, column 7: a \\u escape with half a surrogate pair"),
+    ('{"net": {},\n "net": {}}', ', line 2, column 2: "net" appears twice, first at line 1, column 2'),
+    ('{"dht": {"mode": "auto", "mode": "client"}}', ', line 1, column 26: "dht.mode" appears twice'),
+    (nested(MAX_DEPTH + 1), f", line 1, column {MAX_DEPTH + 5}: nested more than {MAX_DEPTH} levels"),
+    (nested(100_000), f", line 1, column {MAX_DEPTH + 5}: nested more than {MAX_DEPTH} levels"),
+    ('{"enable_dht": "false"}', ", line 1, column 2: enable_dht: true or false expected, not the string"),
+    ('{"max_peers": 7.0}', ", line 1, column 2: max_peers: a whole number from 1 to 200 expected, not 7.0"),
+    ("```json\n{}\n```", ", line 1, column 1: a Markdown code fence"),
+    ('{"dht": false}', ", line 1, column 2: dht: an object expected"),
+    ('{"dns": {"servers": ["x"]}}', ", line 1, column 10: dns.servers[0]: an IP address and a port"),
+    ('{"log": {"modules": ["net=loud"]}}', ", line 1, column 10: log.modules[0]: a string that matches"),
+    (
+        '{"rendezvous": {"schemes": ["announce", "dht"]}}',
+        ", line 1, column 17: rendezvous.schemes[1]: one of announce, tracker, provider expected",
+    ),
+]
+REFUSED = [
+    *((text.encode(), message) for text, message in MISTAKES),
+    *((text.replace("\n", "\r\n").encode("utf-16"), message) for text, message in MISTAKES),
+    ('{\n"\u671d": 1}'.encode("cp932"), ", line 2, column 2: not valid UTF-8; save the file as UTF-8"),
+    (b'\xef\xbb\xbf{"caf\xe9": 1}', ", line 1, column 6: not valid UTF-8"),
+    ("{}".encode("utf-16") + b"\n", ", line 1, column 3: not valid UTF-16"),
+    (b'{"a": 1' + "}".encode("utf-16-le"), ", line 1, column 9: a zero byte"),
+]
+
+
+@pytest.fixture
+def profile(tmp_path: Path) -> Iterator[Profile]:
+    with closing(Profile.open(tmp_path / "profile")) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize("form", READ)
+def test_a_file_is_read_in_every_form(form: str, profile: Profile) -> None:
+    (profile.path / CONFIG_FILE).write_bytes(READ[form])
+    config = Settings(bundle=None, host={}, profile=profile).config
+    assert (config.max_peers, config.local.interfaces) == (7, [INTERFACE])
+    assert Settings(bundle=ConfigFile("app.json", READ[form]), host={}, profile=None).config == config
+
+
+@pytest.mark.parametrize(("data", "message"), REFUSED, ids=range(len(REFUSED)))
+def test_a_mistake_is_named_with_file_line_and_column(data: bytes, message: str) -> None:
+    with pytest.raises(InvalidConfig) as caught:
+        Settings(bundle=ConfigFile("app.json", data), host={}, profile=None)
+    assert caught.value.message.startswith(f"app.json{message}")
+
+
+def test_a_file_is_not_blamed_for_a_value_of_the_host() -> None:
+    bundle = ConfigFile("app.json", b'{"dns": {"servers": []}}')
+    with pytest.raises(InvalidConfig, match=r"^dns\.servers\[0\]"):
+        Settings(bundle=bundle, host={"dns": {"servers": ["x"]}}, profile=None)
+
+
+def test_a_file_above_the_size_limit_is_refused_and_not_truncated(profile: Profile) -> None:
+    path = profile.path / CONFIG_FILE
+    for size in (MAX_CONFIG_BYTES - 1, MAX_CONFIG_BYTES):
+        path.write_bytes(b"{}".ljust(size))
+        assert len(read_bundle(str(path), allow_pipe=True).data) == size
+    path.write_bytes(b"{}".ljust(MAX_CONFIG_BYTES + 1))
+    with pytest.raises(OSError, match="larger than 8 MiB"):
+        read_bundle(str(path), allow_pipe=True)
+    with pytest.raises(StorageError, match="larger than 8 MiB"):
+        Settings(bundle=None, host={}, profile=profile)
+
+
+@pytest.mark.parametrize(
+    ("path", "cause"),
+    [
+        ("", "the path is empty"),
+        ("~/none.json", "No such file or directory"),
+        ("~/app.json\r", r'app.json\\r": No such file'),
+        ("~/app.json", "there is one with .txt appended"),
+        ("~", "a folder"),
+        ("~/pipe", "a pipe"),
+    ],
+)
+def test_a_bad_path_is_named(path: str, cause: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / "app.json.txt").touch()
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(OSError, match=cause):
+        read_bundle(path, allow_pipe=False)
+
+
+def test_a_dangling_link_does_not_mean_defaults(profile: Profile) -> None:
+    (profile.path / CONFIG_FILE).symlink_to("gone.json")
+    with pytest.raises(StorageError, match="link to a file that does not exist"):
+        Settings(bundle=None, host={}, profile=profile)
+
+
+def test_an_extension_added_by_notepad_is_reported(profile: Profile) -> None:
+    (profile.path / "config.json.txt").touch()
+    (warning,) = Settings(bundle=None, host={}, profile=profile).warnings
+    assert "config.json.txt; did you mean config.json?" in warning
+
+
+@pytest.mark.e2e
+@pytest.mark.anyio
+async def test_the_program_refuses_and_reads_the_same_files(tmp_path: Path) -> None:
+    path = tmp_path / CONFIG_FILE
+    async with sidecar() as host:
+        for data, message in REFUSED:
+            path.write_bytes(data)
+            with pytest.raises(RpcError) as caught:
+                await host.call("initialize", api_version=1, data_dir=str(tmp_path), config=LOOPBACK)
+            assert caught.value.kind == "invalid_config"
+            assert CONFIG_FILE + message in str(caught.value)
+        path.write_bytes(TEXT.encode("utf-16"))
+        await host.initialize(data_dir=str(tmp_path))
+        assert (await host.call("config.get"))["config"]["local"]["interfaces"] == [INTERFACE]
+        # Persisting reads the file again, so one process can show what it finds in each form.
+        for form, data in READ.items():
+            path.write_bytes(data)
+            await host.call("config.set", patch={"max_peers": 8}, persist=True)
+            saved = json.loads(path.read_text("utf-8"))
+            assert (saved["max_peers"], saved["local"]["interfaces"]) == (8, [INTERFACE]), form
+
+
+@pytest.mark.e2e
+@pytest.mark.anyio
+async def test_a_symbolic_link_is_read_and_survives_a_write(tmp_path: Path) -> None:
+    target, link = tmp_path / "dotfile.json", tmp_path / "profile" / CONFIG_FILE
+    target.write_text('{"max_peers": 7}')
+    target.chmod(0o664)
+    link.parent.mkdir()
+    link.symlink_to("../dotfile.json")
+    async with node(data_dir=str(link.parent)) as host:
+        assert (await host.call("config.get"))["config"]["max_peers"] == 7
+        await host.call("config.set", patch={"max_peers": 8}, persist=True)
+    assert link.is_symlink()
+    assert json.loads(target.read_text()) == {"max_peers": 8}
+    assert stat.S_IMODE(target.stat().st_mode) == 0o664
+    assert sorted(os.listdir(tmp_path)) == ["dotfile.json", "profile"]
