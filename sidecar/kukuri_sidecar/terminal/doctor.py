@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kukuri_sidecar.net.bind_error import IN_USE
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
+from kukuri_sidecar.terminal.config_check import temporary_config
 from kukuri_sidecar.terminal.host import Host, Json, OnEvent, RpcError
 from kukuri_sidecar.terminal.screen import console, grid, mark, plain, print_json
 from kukuri_sidecar.terminal.session import initialize, options_of, own_options
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
 
 EXIT_SOMETHING_WRONG = 1
 CLAIMS = ("fail", "warn")
-ANY_PORT = {"net": {"bind_v4": "0.0.0.0:0", "bind_v6": "[::]:0"}}
 
 TITLES = {  # maps each check id to its title, in display order
     "udp.egress": "UDP out",
@@ -94,7 +94,7 @@ def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
         first = _start_error(exc)
     results[first["id"]] = first
     try:
-        answer = _diagnose(arguments, {"ephemeral": True, "config": ANY_PORT}, on_event)
+        answer = _diagnose(arguments, {"ephemeral": True, "config": temporary_config(arguments)}, on_event)
     except RpcError:  # a bad environment variable also keeps the temporary node from starting
         answer = {"results": [], "report": ""}
     rest = [one for one in answer["results"] if one["id"] != first["id"]]

@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Callable
 
+from kukuri_sidecar.terminal.config_check import check_config
 from kukuri_sidecar.terminal.decoding import UnusableInput
 from kukuri_sidecar.terminal.host import RpcError, SidecarGone
 from kukuri_sidecar.terminal.screen import warn
@@ -23,6 +24,8 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
     prefix = f"kukuri-sidecar {arguments.command}"
     try:
         read_text_arguments(arguments)
+        if arguments.command != "completion":
+            check_config(arguments)
         return command(arguments)
     except UnusableInput as exc:
         warn(f"{prefix}: {exc}")

@@ -1,0 +1,43 @@
+"""Reads the configuration before a command starts its node, so that a mistake sends no packet."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from kukuri_sidecar.errors import InvalidConfig, StorageError
+from kukuri_sidecar.node.config.fields import OFF
+from kukuri_sidecar.node.config.file import read_bundle
+from kukuri_sidecar.node.config.layers import Layer, with_changes
+from kukuri_sidecar.node.config.sources import ConfigSource, load, merge
+from kukuri_sidecar.terminal.decoding import UnusableInput
+
+
+def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
+    """Return the configuration layers. Raises UnusableInput for an unreadable file or a misspelt key."""
+    try:
+        # The child process reads the file again, which a pipe does not allow.
+        bundle = None if arguments.config is None else read_bundle(arguments.config, allow_pipe=False)
+        sources = load(bundle, Path(arguments.data_dir) if arguments.data_dir else None)
+    except OSError as exc:
+        raise UnusableInput(str(exc.strerror)) from None
+    except (InvalidConfig, StorageError) as exc:
+        raise UnusableInput(exc.message) from None
+    if mistakes := [message for source in sources.values() for message in source.misspelt]:
+        raise UnusableInput(" ".join(mistakes))
+    return sources
+
+
+def temporary_config(arguments: argparse.Namespace) -> Layer:
+    """Return the profile's configuration with free ports, for a node that runs without the profile.
+
+    Raises UnusableInput if the configuration is invalid.
+    """
+    sources = check_config(arguments)
+    try:
+        net = merge(sources).config.net
+    except InvalidConfig as exc:
+        raise UnusableInput(exc.message) from None
+    binds = {"net.bind_v4": net.bind_v4, "net.bind_v6": net.bind_v6}
+    free = {field: bind.rpartition(":")[0] + ":0" for field, bind in binds.items() if bind and bind != OFF}
+    return with_changes(sources["user"].values, free)
