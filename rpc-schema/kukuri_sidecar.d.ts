@@ -70,7 +70,7 @@ export interface CheckResult {
 
 /** The application that started the sidecar. */
 export interface Client {
-  /** Name of the application. */
+  /** Name of the application. It selects the default profile, so keep it the same. */
   name: string;
   /** Version of the application. Default: "". */
   version?: string;
@@ -501,11 +501,11 @@ export interface InitializeParams {
   api_version: number;
   /** Name and version of the application. Default: null. */
   client?: Client | null;
-  /** Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the data directory of the user. Default: null. */
+  /** Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: a folder for `client.name` in the data directory of the user. Default: null. */
   data_dir?: string | null;
   /** true: use no profile. The node gets a new identity, and nothing is written to disk. Default: false. */
   ephemeral?: boolean;
-  /** The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. null: the key in the profile, which is created at the first start. Default: null. */
+  /** The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. Without `data_dir` no profile is created, so topics and peers are not remembered. null: the key in the profile, which is created at the first start. Default: null. */
   secret_key_hex?: string | null;
   /** Configuration fields that should not have their default value, nested as in `config.schema.json`. Default: {}. */
   config?: Config;

@@ -67,7 +67,7 @@ class CheckResult(TypedDict, total=False):
 class Client(TypedDict, total=False):
     """The application that started the sidecar."""
     name: Required[str]
-    """Name of the application."""
+    """Name of the application. It selects the default profile, so keep it the same."""
     version: str
     """Version of the application."""
 
@@ -464,11 +464,11 @@ class InitializeParams(TypedDict, total=False):
     client: Client | None
     """Name and version of the application."""
     data_dir: str | None
-    """Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the data directory of the user."""
+    """Absolute path of the profile: the folder for the identity, the configuration and what is known of peers. Only one process can use it at a time. null: a folder for `client.name` in the data directory of the user."""
     ephemeral: bool
     """true: use no profile. The node gets a new identity, and nothing is written to disk."""
     secret_key_hex: str | None
-    """The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. null: the key in the profile, which is created at the first start."""
+    """The secret Ed25519 key of the node, for applications that store it themselves, such as in the keychain of the system. It is never written to disk. Without `data_dir` no profile is created, so topics and peers are not remembered. null: the key in the profile, which is created at the first start."""
     config: Config
     """Configuration fields that should not have their default value, nested as in `config.schema.json`."""
 

@@ -170,6 +170,7 @@ class Node:
         )
         self.opened = SimpleNamespace(identity="ephemeral", locked=(), warnings=(), restored_topics=0)
         self.topics = self.history = Topics(emit)
+        self.history.warnings = []
         self.peers = Peers()
         self.discovery = Discovery(emit)
         self.insight = SimpleNamespace(tick=lambda: None)

@@ -28,8 +28,7 @@ from kukuri_sidecar.node.reachability.udp_monitor import UdpMonitor
 from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.startup import NodeOptions, begin
-from kukuri_sidecar.node.storage.profile import Profile, default_data_dir
+from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.node.transport import Transport
 
@@ -89,10 +88,9 @@ class Node:
         Raises InvalidConfig, ProfileInUse, IdentityCorrupt or StorageError; the profile is then released
         again.
         """
-        if options.ephemeral:
+        profile = None if options.ephemeral else await anyio.to_thread.run_sync(open_profile, options)
+        if profile is None:
             return cls(begin(options, None), emit)
-        path = options.data_dir or default_data_dir()
-        profile = await anyio.to_thread.run_sync(Profile.open, path)
         try:
             return cls(await anyio.to_thread.run_sync(begin, options, profile), emit)
         except BaseException:

@@ -16,6 +16,7 @@ from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.persistence.startup_state import Opened, StartupState
 from kukuri_sidecar.node.storage import identity
 from kukuri_sidecar.node.storage.hardening import harden
+from kukuri_sidecar.node.storage.location import open_default
 from kukuri_sidecar.node.storage.profile import Profile
 
 
@@ -27,12 +28,20 @@ class NodeOptions:
     the ``--config`` file.
     """
 
-    # This is the profile folder. None selects the platform's default directory.
+    # This is the profile folder. None selects the default folder for ``client_name``.
     data_dir: Path | None = None
+    client_name: str = ""
     ephemeral: bool = False
     secret_key_seed: bytes | None = field(default=None, repr=False)
     config: Layer = field(default_factory=dict)
     bundle: ConfigFile | None = None
+
+
+def open_profile(options: NodeOptions) -> Profile | None:
+    """Open the profile that the options select, if any. Blocks and raises as ``Profile.open``."""
+    if options.data_dir:
+        return Profile.open(options.data_dir)
+    return open_default(options.client_name, has_key=options.secret_key_seed is not None)
 
 
 def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
@@ -55,6 +64,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     keeps_dht = files and config.dht.persist_table
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
     warnings += files.warnings if files else []
+    warnings += profile.exposure() if profile else []
     most = config.limits.topics
     if len(topics) > most:
         warnings.append(f"{len(topics) - most} remembered topics are forgotten: limits.topics is {most}")

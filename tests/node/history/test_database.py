@@ -1,7 +1,7 @@
-"""The file of one topic's history: changes, damage and a failing disk."""
+"""The file of one topic's history: changes and a failing disk."""
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -27,20 +27,6 @@ def test_an_evicted_message_leaves_no_bytes_in_the_file(profile: Profile) -> Non
     assert database.save(rows)
     assert HistoryDatabase(profile, NAME).load() == rows
     assert b"second" not in profile.read(NAME)
-
-
-@pytest.mark.parametrize(
-    "damage",
-    [lambda _: b"garbage" * 100, lambda data: data[:5000], lambda data: data.replace(b"third", b"thirt")],
-)
-def test_a_damaged_file_is_kept_aside(profile: Profile, damage: Callable[[bytes], bytes]) -> None:
-    damaged = damage(profile.read(NAME))
-    profile.write(NAME, damaged)
-    database = HistoryDatabase(profile, NAME)
-    assert database.load() == {}
-    assert profile.read(f"{NAME}.corrupt") == damaged
-    assert database.save(ROWS)
-    assert database.load() == ROWS
 
 
 def test_a_failed_write_is_made_up_for(profile: Profile) -> None:

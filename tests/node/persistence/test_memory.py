@@ -314,19 +314,6 @@ def test_a_damaged_member_does_not_cost_its_topic(profile: Profile) -> None:
     assert len(warnings) == 1
 
 
-def test_nothing_is_written_over_damaged_entries_before_there_is_a_copy(profile: Profile) -> None:
-    data = write(profile, TOPICS_FILE, topics_file(mode="sealed"))
-    memory = Memory(profile)
-    topics = memory.topics()
-    (profile.path / f"{TOPICS_FILE}.corrupt").mkdir()
-    with pytest.raises(StorageError):
-        memory.save_topics(topics)
-    assert (profile.path / TOPICS_FILE).read_bytes() == data
-    (profile.path / f"{TOPICS_FILE}.corrupt").rmdir()
-    memory.save_topics(topics)
-    assert (profile.path / f"{TOPICS_FILE}.corrupt").read_bytes() == data
-
-
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(name=st.sampled_from(FILES), data=st.data())
 def test_no_bytes_stop_the_start(profile: Profile, name: str, data: st.DataObject) -> None:
@@ -351,17 +338,6 @@ def test_something_else_in_place_of_the_file_is_put_aside_too(profile: Profile, 
     assert (topics, peers) == ([], [])
     assert len(warnings) == 1
     assert (profile.path / f"{name}.corrupt").is_dir()
-
-
-@pytest.mark.parametrize("name", FILES)
-def test_a_damaged_file_that_cannot_be_moved_is_told_and_not_fatal(profile: Profile, name: str) -> None:
-    write(profile, name, b"{")
-    (profile.path / f"{name}.corrupt").mkdir()
-    (profile.path / f"{name}.corrupt" / "something").touch()
-    topics, peers, warnings = load(profile)
-    assert (topics, peers) == ([], [])
-    assert len(warnings) == 1
-    assert name in warnings[0]
 
 
 # --- age and limits -----------------------------------------------------------------------------------------

@@ -16,12 +16,12 @@ from hypothesis import strategies as st
 
 from kukuri_sidecar.errors import ProfileInUse, StorageError
 from kukuri_sidecar.node.storage import profile as profile_module
+from kukuri_sidecar.node.storage.location import legacy_folder
 from kukuri_sidecar.node.storage.profile import (
     LOCK_FILE,
     MAX_FILE_BYTES,
     TEMPORARY_SUFFIX,
     Profile,
-    default_data_dir,
 )
 
 SOURCE = Path(__file__).parents[3] / "sidecar"
@@ -155,7 +155,7 @@ def _failing(code: int) -> Callable[..., Any]:
         ("os.mkdir", errno.EROFS),
         ("os.write", errno.ENOSPC),
         ("os.ftruncate", errno.EIO),
-        ("os.fchmod", errno.EPERM),
+        ("os.fchmod", errno.EIO),
         ("fcntl.flock", errno.ENOLCK),
     ],
 )
@@ -191,12 +191,12 @@ def test_folder_and_files_are_ours_alone_whatever_the_umask(folder: Path, umask:
 
 
 @posix
-@pytest.mark.parametrize("mode", [0o755, 0o775, 0o777, 0o500])
-def test_an_open_folder_is_closed_to_others(folder: Path, mode: int) -> None:
+@pytest.mark.parametrize("mode", [0o755, 0o775, 0o777, 0o2770])
+def test_an_existing_folder_keeps_its_mode(folder: Path, mode: int) -> None:
     folder.mkdir()
     folder.chmod(mode)
     Profile.open(folder).close()
-    assert _mode(folder) == 0o700
+    assert _mode(folder) == mode
 
 
 @posix
@@ -338,11 +338,11 @@ def test_a_read_that_fails_is_a_storage_error(profile: Profile, monkeypatch: pyt
 
 
 def test_a_damaged_file_is_moved_aside(profile: Profile, folder: Path) -> None:
-    for content in (b"first", b"second"):
+    for content, backup in ((b"first", "cache.json.corrupt"), (b"second", "cache.json.2.corrupt")):
         profile.write("cache.json", content)
-        assert profile.set_aside("cache.json") == "cache.json.corrupt"
+        assert profile.set_aside("cache.json") == backup
         assert profile.read("cache.json") is None
-        assert profile.read("cache.json.corrupt") == content
+        assert profile.read(backup) == content
     with pytest.raises(StorageError) as caught:
         profile.set_aside("cache.json")
     assert caught.value.details == {"operation": "rename"}
@@ -529,6 +529,6 @@ def test_a_write_that_the_kernel_cuts_short_leaves_the_old(profile: Profile, fol
 @pytest.mark.skipif(sys.platform != "linux", reason="the XDG directories")
 def test_the_default_is_the_platforms_own_place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
-    assert default_data_dir() == tmp_path / "kukuri-sidecar"
-    assert not default_data_dir().exists()
+    assert legacy_folder() == tmp_path / "kukuri-sidecar"
+    assert not legacy_folder().exists()
     assert profile_module.DIRECTORY_MODE == 0o700

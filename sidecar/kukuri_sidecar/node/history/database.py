@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import sqlite3
 import stat
 from collections.abc import Iterator
@@ -10,6 +11,7 @@ from contextlib import closing, contextmanager, suppress
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.salvage_sqlite import check_pages, salvage_rows
 from kukuri_sidecar.wire.hashes import content_hash
 
 _SETUP = """
@@ -31,18 +33,23 @@ class HistoryDatabase:
         # A copy of the rows on disk, so that a save writes only changes. It is None after a failed write,
         # which forces a full rewrite.
         self._saved: dict[bytes, bytes] | None = {}
+        self._is_damaged = False  # While this is True, the file must be renamed before the next write.
+        self.warning: str | None = None
 
     def load(self) -> dict[bytes, bytes]:
-        """Return the saved rows. An unreadable file is renamed and treated as empty."""
+        """Return the saved rows. A damaged file is renamed, and its intact rows go into a new file."""
         try:
             if not self._path.exists():
                 return {}
             with self._transaction() as database:
-                rows = dict(_checked(*row) for row in database.execute(_SELECT))
+                check_pages(database)
+                rows = dict(_checked(row) for row in database.execute(_SELECT))
         except (sqlite3.Error, OSError, StorageError, ValueError) as exc:  # ValueError: a name is not UTF-8
-            self._set_aside(exc)
-            rows = {}
-        self._saved = rows
+            rows = self._salvage()
+            self._set_aside(exc, rows)
+            self.save(rows)
+        else:
+            self._saved = rows
         return rows
 
     def save(self, rows: dict[bytes, bytes]) -> bool:
@@ -50,6 +57,7 @@ class HistoryDatabase:
         if rows == self._saved:
             return True
         try:
+            self._move_if_damaged()
             saved = self._saved if self._saved and self._path.exists() else {}
             with self._transaction() as database:
                 if not saved:
@@ -62,7 +70,7 @@ class HistoryDatabase:
             if self._saved is not None:
                 _log.warning("a topic's history cannot be saved (%s): check the disk", _cause(exc))
         except (sqlite3.Error, ValueError) as exc:
-            self._set_aside(exc)
+            self._set_aside(exc, rows)
         else:
             self._saved = rows
             return True
@@ -80,24 +88,40 @@ class HistoryDatabase:
             database.executescript(_SETUP)
             yield database
 
-    def _set_aside(self, exc: Exception) -> None:
-        _log.warning("a topic's history file cannot be read (%s) and is set aside", _cause(exc))
+    def _salvage(self) -> dict[bytes, bytes]:
+        rows = []
+        with suppress(OSError):
+            if stat.S_ISREG(self._path.lstat().st_mode):
+                for row in salvage_rows(self._path):
+                    with suppress(sqlite3.DatabaseError):
+                        rows.append(_checked(row))
+        return dict(rows)
+
+    def _set_aside(self, exc: Exception, rows: dict[bytes, bytes]) -> None:
+        self.warning = (
+            f"a topic's history file is damaged ({_cause(exc)}) and is kept as history-*.corrupt; "
+            f"its {sum(map(bool, rows.values()))} intact messages are used"
+        )
+        _log.warning("%s", self.warning)
+        self._is_damaged = True
         with suppress(StorageError):
+            self._move_if_damaged()
+
+    def _move_if_damaged(self) -> None:
+        if self._is_damaged and os.path.lexists(self._path):
             self._profile.set_aside(self._name)
+        self._is_damaged = False
 
 
 def _checksum(position: bytes, envelope: bytes) -> bytes:
     return content_hash(position + envelope)[:8]
 
 
-def _checked(position: object, envelope: object, checksum: object) -> tuple[bytes, bytes]:
+def _checked(row: tuple[object, ...]) -> tuple[bytes, bytes]:
     """Verify a row's checksum: SQLite misses corrupt data, and peers would ban us for sending it."""
-    if (
-        isinstance(position, bytes)
-        and isinstance(envelope, bytes)
-        and checksum == _checksum(position, envelope)
-    ):
-        return position, envelope
+    match row:
+        case (bytes(position), bytes(envelope), checksum) if checksum == _checksum(position, envelope):
+            return position, envelope
     raise sqlite3.DatabaseError("wrong checksum")
 
 

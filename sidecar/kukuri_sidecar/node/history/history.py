@@ -13,7 +13,7 @@ from kukuri_sidecar.node.history.inbox import HistoryInbox
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
-from kukuri_sidecar.node.storage.profile import Profile, aside
+from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, Mode
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.topics import Joined, JoinRequest, Topics
@@ -53,6 +53,11 @@ class History(Service):
         self._has_changed = anyio.Event()
         self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame)
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
+
+    @property
+    def warnings(self) -> list[str]:
+        """A sentence for each open history whose file was damaged."""
+        return [database.warning for database in self._databases.values() if database.warning]
 
     def adopt(self, predecessor: History) -> None:
         """Take over the in-memory messages when the node restarts with a new identity."""
@@ -113,9 +118,9 @@ class History(Service):
             self._databases.pop(topic_id, None)
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and is_signed:
-            name = _file_name(topic_id)
             async with self._lock:
-                await anyio.to_thread.run_sync(self._profile.remove, name, f"{name}-journal", aside(name))
+                # The pattern also matches the journal and the backups of damaged files.
+                await anyio.to_thread.run_sync(self._profile.remove, f"{_file_name(topic_id)}*")
         return state
 
     def archive(self, topic_id: TopicId) -> Archive:

@@ -11,7 +11,8 @@ from typing import Literal, TypeVar
 import msgspec
 
 from kukuri_sidecar.errors import IdentityCorrupt
-from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.node.storage.profile import Profile, has_modes
+from kukuri_sidecar.node.storage.state_files import without_bom
 from kukuri_sidecar.wire.hashes import proof_bits
 from kukuri_sidecar.wire.keys import SecretKey
 
@@ -48,7 +49,11 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
         profile.write(IDENTITY_FILE, msgspec.json.encode(file) + b"\n")
         return secret, "created"
     data, status = found
-    if sys.platform != "win32" and (status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o077):
+    if (
+        sys.platform != "win32"
+        and (status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o077)
+        and has_modes(profile.path)
+    ):
         raise IdentityCorrupt(f"{IDENTITY_FILE} must belong to us and be closed to others (mode 0600)")
     loaded = _decode(data, _IdentityFile)
     if loaded is not None and loaded.version == IDENTITY_VERSION:
@@ -95,8 +100,8 @@ def replace(profile: Profile | None, secret: SecretKey) -> None:
 
 def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:
     try:
-        return msgspec.json.decode(data, type=type_)
-    except (msgspec.MsgspecError, RecursionError):
+        return msgspec.json.decode(without_bom(data), type=type_)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
 
 

@@ -8,6 +8,7 @@ elsewhere.
 
 from __future__ import annotations
 
+import codecs
 import logging
 from typing import Annotated, Literal, TypeAlias, TypeVar
 
@@ -16,7 +17,7 @@ from msgspec import Meta, Struct
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.entries import without_unreadable
-from kukuri_sidecar.node.storage.profile import Profile, aside
+from kukuri_sidecar.node.storage.profile import Profile, backup_path
 from kukuri_sidecar.node.storage.unknown_fields import strangers, with_strangers
 
 VERSION: Literal[1] = 1  # the format version of all state files; other versions are not read
@@ -24,6 +25,14 @@ HexId: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 _log = logging.getLogger(__name__)
 _FileT = TypeVar("_FileT", bound=Struct)
+_UNREADABLE = (msgspec.MsgspecError, UnicodeError, RecursionError)
+
+
+def without_bom(data: bytes) -> bytes:
+    """Convert a file that an editor saved with a byte order mark to plain UTF-8. Raises UnicodeError."""
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return data.decode("utf-16").encode()
+    return data.removeprefix(codecs.BOM_UTF8)
 
 
 class StateFiles:
@@ -43,46 +52,66 @@ class StateFiles:
         Return None if the file is missing or cannot be decoded. Any corruption is reported in ``warnings``.
         """
         try:
-            data = self._profile.read(name)
-            if data is None:
-                return None
-            content = msgspec.json.decode(data)
-            file, reasons = without_unreadable(content, type_)
-            unknown = strangers(content, file)
-        except (StorageError, msgspec.MsgspecError, RecursionError):
-            self._begin_anew(name)
+            return self._read(name, type_)
+        except (StorageError, *_UNREADABLE):
+            try:
+                self._begin_anew(name)
+            except StorageError as exc:
+                self._warn(f"{name} is damaged: {exc.message}")
             return None
+
+    def _read(self, name: str, type_: type[_FileT]) -> _FileT | None:
+        data = self._profile.read(name)
+        if data is None:
+            return None
+        file, unknown, damage = _decode(without_bom(data), type_)
         self._written[name] = data
         if unknown:
             self._unknown_fields[name] = unknown
-        if reasons:
+        if damage:
             self._damaged.add(name)
-            self._warn(
-                f"{name}: {len(reasons)} damaged entries left out ({reasons[0]}); "
-                f"the file as it was is kept as {aside(name)} when it is written again"
-            )
+            backup = backup_path(self._profile.path / name).name
+            self._warn(f"{name}: {damage}; the file as it was is kept as {backup} when it is written again")
         return file
 
     def save(self, name: str, file: Struct) -> None:
         """Replace a file if its content has changed. Raises StorageError when the write fails."""
+        if name not in self._written:
+            # A damaged file is still in place if renaming it failed, or if saving was enabled at run time.
+            try:
+                self._read(name, type(file))
+            except _UNREADABLE:
+                self._begin_anew(name)
         unknown = self._unknown_fields.get(name)
         content = with_strangers(msgspec.to_builtins(file), unknown) if unknown else file
         data = msgspec.json.encode(content) + b"\n"
         if self._written.get(name) == data:
             return
         if name in self._damaged:
-            self._profile.write(aside(name), self._written[name])
+            self._profile.write(backup_path(self._profile.path / name).name, self._written[name])
             self._damaged.remove(name)
         self._profile.write(name, data)
         self._written[name] = data
 
     def _begin_anew(self, name: str) -> None:
-        try:
-            kept = self._profile.set_aside(name)
-            self._warn(f"{name} was damaged; it is kept as {kept} and a new one is begun")
-        except StorageError as exc:
-            self._warn(f"{name} is damaged: {exc.message}")
+        kept = self._profile.set_aside(name)
+        self._warn(f"{name} was damaged; it is kept as {kept} and a new one is begun")
 
     def _warn(self, text: str) -> None:
         self.warnings.append(text)
         _log.warning("%s", text)
+
+
+def _decode(data: bytes, type_: type[_FileT]) -> tuple[_FileT, dict[str, object], str | None]:
+    """Return the readable part of a file, its unknown fields, and a description of any damage."""
+    try:
+        content = msgspec.json.decode(data)
+        file, reasons = without_unreadable(content, type_)
+        damage = f"{len(reasons)} damaged entries left out ({reasons[0]})" if reasons else None
+    except _UNREADABLE:
+        from kukuri_sidecar.node.storage.salvage_json import salvage_json
+
+        content = {"version": VERSION} | salvage_json(data, type_)
+        file, _ = without_unreadable(content, type_)
+        damage = "the text is damaged, and only its intact entries are used"
+    return file, strangers(content, file), damage

@@ -31,7 +31,13 @@ if TYPE_CHECKING:
 class Client(Params):
     """The application that started the sidecar."""
 
-    name: Annotated[str, Meta(max_length=64, description="Name of the application.")]
+    name: Annotated[
+        str,
+        Meta(
+            max_length=64,
+            description="Name of the application. It selects the default profile, so keep it the same.",
+        ),
+    ]
     version: Annotated[str, Meta(max_length=64, description="Version of the application.")] = ""
 
 
@@ -46,8 +52,8 @@ class InitializeParams(Params):
         Annotated[str, Meta(min_length=1, max_length=4096)] | None,
         Meta(
             description="Absolute path of the profile: the folder for the identity, the configuration and "
-            "what is known of peers. Only one process can use it at a time. null: `kukuri-sidecar` in the "
-            "data directory of the user."
+            "what is known of peers. Only one process can use it at a time. null: a folder for "
+            "`client.name` in the data directory of the user."
         ),
     ] = None
     ephemeral: Annotated[
@@ -60,7 +66,8 @@ class InitializeParams(Params):
         Annotated[str, Meta(pattern="^[0-9a-f]{64}$", min_length=64, max_length=64)] | None,
         Meta(
             description="The secret Ed25519 key of the node, for applications that store it themselves, such "
-            "as in the keychain of the system. It is never written to disk. null: the key in the profile, "
+            "as in the keychain of the system. It is never written to disk. Without `data_dir` no profile "
+            "is created, so topics and peers are not remembered. null: the key in the profile, "
             "which is created at the first start."
         ),
     ] = None
@@ -194,7 +201,7 @@ async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
         endpoint_id=node.endpoint_id.hex(),
         identity=opened.identity,
         locked=list(opened.locked),
-        warnings=list(opened.warnings),
+        warnings=[*opened.warnings, *node.history.warnings],
         restored_topics=opened.restored_topics,
     )
 
@@ -247,6 +254,7 @@ def _node_options(params: InitializeParams, bundle: ConfigFile | None) -> NodeOp
     seed = params.secret_key_hex
     return NodeOptions(
         data_dir=None if params.data_dir is None else Path(params.data_dir),
+        client_name=params.client.name if params.client else "",
         ephemeral=params.ephemeral,
         secret_key_seed=None if seed is None else bytes.fromhex(seed),
         config=params.config,

@@ -5,13 +5,20 @@ Every call blocks on disk I/O, so make it from a worker thread.
 
 from __future__ import annotations
 
+import logging
+import os
 import sqlite3
 import threading
+from contextlib import closing, suppress
+from functools import lru_cache
 from pathlib import Path
 
+from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
+from kukuri_sidecar.node.storage.profile import backup_path
+from kukuri_sidecar.node.storage.salvage_sqlite import check_pages, salvage_rows
 from kukuri_sidecar.wire.ids import EndpointId
-from kukuri_sidecar.wire.pkarr import SignedPacket
+from kukuri_sidecar.wire.pkarr import SignedPacket, decode_signed_packet
 
 MAX_PACKETS = 1_000_000  # This is pkarr-relay's default capacity; a full store takes about 700 MB.
 # Packets expire after a week, as in iroh-dns-server; a running endpoint republishes every few minutes.
@@ -24,29 +31,41 @@ CREATE TABLE IF NOT EXISTS packets (
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS packets_by_put ON packets (put_ms);
 """
+# The casts keep a damaged column type from failing the query.
+_SELECT = """
+SELECT CAST(signature AS BLOB), CAST(timestamp_us AS INTEGER), CAST(dns AS BLOB)
+FROM packets WHERE key = ? AND put_ms > ?
+"""
+# Free pages may hold older packets of the same key, so the highest timestamp wins.
+_INSERT_SALVAGED = """
+REPLACE INTO packets SELECT ?, ?, ?, ?, ?
+WHERE NOT EXISTS (SELECT 1 FROM packets WHERE key = ? AND timestamp_us > ?)
+"""
+
+_log = logging.getLogger(__name__)
 
 
 class PacketStore:
     """Stores the newest packet for each public key. A full store evicts the least recently written."""
 
     def __init__(self, path: Path | None, wall_ms: WallMs, max_packets: int = MAX_PACKETS) -> None:
-        """Open or create the database. If ``path`` is None, keep it in memory. Raises sqlite3.Error."""
+        """Open, create or repair the database; it is in memory if ``path`` is None. Raises sqlite3.Error."""
         self._wall_ms = wall_ms
         self._max_packets = max_packets
         self._lock = threading.Lock()
-        self._db = sqlite3.connect(path or ":memory:", check_same_thread=False, isolation_level=None)
-        # With these settings a power failure may lose the last writes. That is acceptable, because endpoints
-        # republish within minutes.
-        self._db.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;" + _SCHEMA)
+        try:
+            self._db = _connect(path)
+        except sqlite3.DatabaseError as exc:
+            if path is None or not _is_damage(exc) or not _repair(path):
+                raise
+            self._db = _connect(path)
         self._count: int
         (self._count,) = self._db.execute("SELECT count(*) FROM packets").fetchone()
 
     def get(self, key: EndpointId) -> SignedPacket | None:
-        """Return the packet stored under ``key``, or None if it is missing or has expired."""
-        query = "SELECT signature, timestamp_us, dns FROM packets WHERE key = ? AND put_ms > ?"
+        """Return the packet stored under ``key``, or None if it is missing, expired or damaged."""
         with self._lock:
-            row = self._db.execute(query, (key, self._wall_ms() - KEPT_MS)).fetchone()
-        return SignedPacket(key, *row) if row else None
+            return self._read(key, self._wall_ms() - KEPT_MS)
 
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
         """Store ``packet`` unless the store has a newer packet for the same key.
@@ -56,10 +75,7 @@ class PacketStore:
         """
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")
-            found = self._db.execute(
-                "SELECT signature, timestamp_us, dns FROM packets WHERE key = ?", (packet.public_key,)
-            ).fetchone()
-            present = SignedPacket(packet.public_key, *found) if found else None
+            present = self._read(packet.public_key, -1)
             if expected_us is not None and (present is None or present.timestamp_us != expected_us):
                 return False
             if present is None or not present.is_newer_than(packet):
@@ -80,6 +96,18 @@ class PacketStore:
     def __len__(self) -> int:
         return self._count
 
+    def _read(self, key: EndpointId, put_after_ms: int) -> SignedPacket | None:
+        row = self._db.execute(_SELECT, (key, put_after_ms)).fetchone()
+        if row is None:
+            return None
+        if _is_signed(key, *row):
+            return SignedPacket(key, *row)
+        _log.warning("store: a damaged record is moved to the table `damaged`")
+        self._db.execute("CREATE TABLE IF NOT EXISTS damaged (key, signature, timestamp_us, dns)")
+        self._db.execute("INSERT INTO damaged VALUES (?, ?, ?, ?)", (key, *row))
+        self._count -= self._db.execute("DELETE FROM packets WHERE key = ?", (key,)).rowcount
+        return None
+
     def _forget(self) -> None:
         gone = self._db.execute(
             "DELETE FROM packets WHERE put_ms <= ?", (self._wall_ms() - KEPT_MS,)
@@ -90,3 +118,66 @@ class PacketStore:
             too_many = self._count - self._max_packets
             self._db.execute(f"DELETE FROM packets WHERE key IN ({oldest})", (too_many,))  # noqa: S608
             self._count = self._max_packets
+
+
+def _connect(path: Path | None) -> sqlite3.Connection:
+    database = sqlite3.connect(path or ":memory:", check_same_thread=False, isolation_level=None)
+    try:
+        # With these settings a power failure may lose the last writes. That is acceptable, because endpoints
+        # republish within minutes.
+        database.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;" + _SCHEMA)
+        check_pages(database)
+        database.execute(_SELECT, (b"", 0))  # This fails if a column's name is damaged.
+    except sqlite3.Error:
+        database.close()
+        raise
+    except UnicodeError as exc:  # SQLite's error message quotes the damaged bytes.
+        database.close()
+        raise sqlite3.DatabaseError("the schema is damaged") from exc
+    return database
+
+
+def _is_damage(exc: sqlite3.DatabaseError) -> bool:
+    """Return False for errors that a repair cannot fix, such as a locked file or a full disk."""
+    return not isinstance(exc, sqlite3.OperationalError) or exc.sqlite_errorcode == sqlite3.SQLITE_ERROR
+
+
+@lru_cache(maxsize=1024)  # Verifying a signature takes much longer than reading its row.
+def _is_signed(*columns: object) -> bool:
+    """Verify a row's signature, because SQLite does not detect damage inside a value."""
+    match columns:
+        case (bytes(key), bytes(signature), int(timestamp_us), bytes(dns)) if timestamp_us >= 0:
+            with suppress(DecodeError):
+                return columns == decode_signed_packet(key + signature + timestamp_us.to_bytes(8) + dns)
+    return False
+
+
+def _repair(path: Path) -> bool:
+    """Back up a damaged store and rebuild it from its intact rows. Return False if the file is no store."""
+    from shutil import copy
+
+    with closing(sqlite3.connect("")) as rebuilt:  # An empty name selects a temporary file.
+        rebuilt.executescript(_SCHEMA)
+        intact = (row for row in salvage_rows(path) if _is_signed(*row[:-1]))
+        rebuilt.executemany(_INSERT_SALVAGED, ((*row, row[0], row[2]) for row in intact))
+        rebuilt.commit()
+        (count,) = rebuilt.execute("SELECT count(*) FROM packets").fetchone()
+        with path.open("rb") as file:
+            if not count and b"packets_by_put" not in file.read(4096):
+                return False
+        backup = copy(path, backup_path(path))
+        # Write through SQLite, so that running servers that share the file see the repair.
+        try:
+            _copy_database(rebuilt, path)
+        except sqlite3.DatabaseError as exc:  # SQLite refuses to write to a file whose header is invalid.
+            if not _is_damage(exc):
+                raise
+            os.truncate(path, 0)
+            _copy_database(rebuilt, path)
+    _log.warning("store: the file is damaged and is kept as %s; %d intact records are used", backup, count)
+    return True
+
+
+def _copy_database(source: sqlite3.Connection, path: Path) -> None:
+    with closing(sqlite3.connect(path)) as target:
+        source.backup(target)

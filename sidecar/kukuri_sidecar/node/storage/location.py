@@ -1,0 +1,95 @@
+"""Decides which folder is an application's profile; docs/profile.md explains the rules."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from pathlib import Path
+
+from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.node.storage.profile import Profile
+from kukuri_sidecar.wire.hashes import content_hash
+
+# An empty file with this prefix names the application that owns the legacy folder.
+OWNER_PREFIX = "owner-"
+# Matches the files of a profile, their backups, and the files that operating systems add to any folder.
+_EXPECTED_FILE = (
+    r"lock|owner-.*|.*\.sidecar-tmp|history-[0-9a-f]{64}\.sqlite.*"
+    r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*"
+    r"|\.DS_Store|\._.*|desktop\.ini|Thumbs\.db|lost\+found|System Volume Information"
+)
+
+_log = logging.getLogger(__name__)
+
+
+def legacy_folder() -> Path:
+    """Return the profile folder that all applications of a user shared in release 0.1.0."""
+    from platformdirs import user_data_path
+
+    return user_data_path("kukuri-sidecar", appauthor=False)
+
+
+def folder_name(client_name: str) -> str:
+    """Return a name that is valid on every file system. Its hash suffix keeps similar client names apart."""
+    readable = "-".join(re.findall("[A-Za-z0-9]+", client_name)).lower()[:24] or "app"
+    return f"{readable}-{content_hash(client_name.encode()).hex()[:16]}"
+
+
+def open_default(client_name: str, *, has_key: bool) -> Profile | None:
+    """Open the profile of an application that passes no ``data_dir``. Blocks and raises as ``Profile.open``.
+
+    An application that supplies its own key gets None, unless it has a profile in the legacy folder.
+    """
+    legacy, name = legacy_folder(), folder_name(client_name)
+    own = legacy.with_name("kukuri-sidecar-apps") / name
+    if not os.path.lexists(own) and _may_use(legacy, client_name, has_key):
+        profile = Profile.open(legacy)
+        try:
+            # Check again under the lock, because another application may have claimed the folder meanwhile.
+            if _may_use(legacy, client_name, has_key):
+                if profile.read(OWNER_PREFIX + name) is None:
+                    profile.write(OWNER_PREFIX + name, b"")
+                    _log.info("the profile folder kukuri-sidecar now belongs to the application %s", name)
+                return profile
+        except StorageError:
+            profile.close()
+            raise
+        profile.close()
+    return None if has_key else Profile.open(own)
+
+
+def why_no_profile(folder: Path) -> str | None:
+    """Return why a folder that a person typed must not be used as a profile, or None if it may be used."""
+    try:
+        files = _file_names(folder)
+    except StorageError:
+        return None  # Opening the profile reports this error.
+    foreign = [name for name in files if not re.fullmatch(_EXPECTED_FILE, name)]
+    if not foreign or ("lock" in files and ("identity.json" in files or "topics.json" in files)):
+        return None
+    return f"the folder is not empty and is not a profile (it holds {foreign[0]!r}): name a new or empty one"
+
+
+def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
+    """Return whether the application owns the legacy folder, or could have written its unclaimed files."""
+    files = _file_names(legacy)
+    if owners := [name for name in files if name.startswith(OWNER_PREFIX)]:
+        if OWNER_PREFIX + folder_name(client_name) not in owners:
+            return False
+        if not has_key:
+            return True
+    if "identity.json" in files:
+        return not has_key
+    if "topics.json" in files:  # Only an application with its own key saves topics but no identity.
+        return has_key
+    return "config.json" in files or not (client_name or has_key)
+
+
+def _file_names(folder: Path) -> list[str]:
+    try:
+        return sorted(os.listdir(folder))
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    except OSError as exc:
+        raise StorageError(f"cannot open the profile folder: {exc.strerror}", operation="open") from exc

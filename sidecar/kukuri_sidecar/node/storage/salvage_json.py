@@ -1,0 +1,62 @@
+"""Recovers the intact entries of a state file that is no longer valid JSON.
+
+An entry is located by its first key, as in ``{"topic_id"``. That text cannot occur inside a JSON string.
+Texts in this module are Latin-1, so that each character stands for one byte of the file.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from typing import get_args, get_origin
+
+import msgspec
+from msgspec import Struct
+
+from kukuri_sidecar.node.storage.entries import Entries
+
+_UNREADABLE = (ValueError, msgspec.DecodeError, RecursionError)
+
+
+def salvage_json(data: bytes, type_: type[Struct]) -> dict[str, object]:
+    """Return the readable fields of ``type_``, not yet validated. A list without entries is omitted."""
+    return _fields(re.sub(r'("members":\s*)\[([^]:]*)\]', _intact_members, data.decode("latin-1")), type_)
+
+
+def _intact_members(match: re.Match[str]) -> str:
+    """Rebuild a topic's list of member ids, so that a damaged id does not invalidate the topic."""
+    return match[1] + json.dumps(re.findall('"([0-9a-f]{64})"', match[2]))
+
+
+def _fields(text: str, type_: type[Struct]) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for field in msgspec.structs.fields(type_):
+        if get_origin(field.type) is Entries:
+            if entries := _entries(text, *get_args(field.type)):
+                found[field.name] = entries
+        elif key := re.search(rf'"{field.name}":\s*', text):
+            with suppress(*_UNREADABLE):
+                found[field.name], _ = _first_value(text[key.end() :])
+    return found
+
+
+def _entries(text: str, type_: type[Struct]) -> list[object]:
+    fields = msgspec.structs.fields(type_)
+    # A lost optional field would silently get its default, so only entries without defaults are reassembled.
+    may_reassemble = all(field.required for field in fields) and get_origin(fields[-1].type) is Entries
+    # If one of an entry's keys follows it, a stray brace has ended the entry too early.
+    continuation = re.compile(r'[^"{]*"(' + "|".join(field.name for field in fields[1:]) + ')"')
+    entries: list[object] = []
+    for part in re.split(rf'(?=\{{\s*"{fields[0].name}")', text)[1:]:
+        with suppress(*_UNREADABLE):
+            entry, rest = (_fields(part, type_), "") if may_reassemble else _first_value(part)
+            if not continuation.match(rest):
+                entries.append(entry)
+    return entries
+
+
+def _first_value(text: str) -> tuple[object, str]:
+    """Return the JSON value at the start of ``text``, and the remaining text."""
+    _, end = json.JSONDecoder().raw_decode(text)
+    return msgspec.json.decode(text[:end].encode("latin-1")), text[end:]
