@@ -16,7 +16,8 @@ from kukuri_sidecar.errors import ProfileInUse
 from kukuri_sidecar.node.storage.identity import from_profile
 from kukuri_sidecar.node.storage.location import folder_name, open_default, why_no_profile
 from kukuri_sidecar.node.storage.profile import Profile
-from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, sidecar
+from peers.sidecar import LOOPBACK, ROOT, Json, Sidecar, command, sidecar
+from terminal.test_commands import ENV, PATIENCE_S
 
 pytestmark = pytest.mark.anyio
 
@@ -168,6 +169,24 @@ def test_a_typed_folder_must_be_empty_or_a_profile(tmp_path: Path, files: str, n
     fill(tmp_path / "typed", files)
     reason = why_no_profile(tmp_path / "typed")
     assert (reason and reason.split("'")[1]) == named
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("chat x --data-dir=.", b"notes.txt"),
+        ("doctor --data-dir=.", b"notes.txt"),
+        ("watch --data-dir=", b"is empty"),
+    ],
+)
+def test_the_commands_leave_a_foreign_folder_alone(tmp_path: Path, words: str, cause: bytes) -> None:
+    fill(tmp_path, "notes.txt")
+    tmp_path.chmod(0o775)
+    line = [*command(), *words.split()]
+    result = subprocess.run(line, cwd=tmp_path, env=ENV, input=b"", capture_output=True, timeout=PATIENCE_S)
+    assert (result.returncode, [cause in error for error in result.stderr.splitlines()]) == (2, [True])
+    assert (os.listdir(tmp_path), tmp_path.stat().st_mode & 0o777) == (["notes.txt"], 0o775)
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 from kukuri_sidecar import __version__
+from kukuri_sidecar.node.storage.location import why_no_profile
 from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.screen import warn
@@ -48,6 +49,8 @@ def options_of(arguments: argparse.Namespace) -> Json:
     # JSON cannot carry undecoded bytes, and converting them would name a different folder.
     if UNDECODED.search(path):
         raise UnusableInput(f"--data-dir: the path {os.fsencode(path)!r} is not UTF-8; rename the folder")
+    if reason := why_no_profile(Path(path)):
+        raise UnusableInput(f"--data-dir: {reason}")
     return {"data_dir": path, **options}
 
 
