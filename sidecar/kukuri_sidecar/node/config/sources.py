@@ -16,6 +16,7 @@ from kukuri_sidecar.errors import InvalidConfig, StorageError
 from kukuri_sidecar.node.config.field_types import leaves
 from kukuri_sidecar.node.config.file import CONFIG_FILE, ConfigFile, read_from_profile
 from kukuri_sidecar.node.config.layers import Effective, drop_unknown, put, resolve, shown
+from kukuri_sidecar.node.storage.profile import with_retries
 
 ENV_PREFIX = "KUKURI_SIDECAR_"
 MAX_VALUE_CHARS = 400  # An error shows this much of a variable's value, which is enough for a ticket.
@@ -87,7 +88,7 @@ def merge(sources: Mapping[str, ConfigSource]) -> Effective:
 def user_file(folder: Path) -> ConfigFile | None:
     """Read the profile's configuration file, if it has one. Raises StorageError."""
     try:
-        return read_from_profile(folder)
+        return with_retries(lambda: read_from_profile(folder))
     except OSError as exc:
         raise StorageError(f"cannot read {CONFIG_FILE}: {exc.strerror}", operation="read") from exc
 
