@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from math import ceil, inf, isfinite
+from math import inf
 
 # The cached offset between the monotonic and the wall clock is refreshed when it is off by more than this.
 MAX_DRIFT_MS = 100.0
@@ -16,19 +16,6 @@ WallMs = Callable[[], int]
 def wall_ms() -> int:
     """Return Unix time in milliseconds."""
     return time.time_ns() // 1_000_000
-
-
-def whole_ms(moment: float) -> float:
-    """Round a monotonic time up to a whole millisecond, for use as a timer deadline.
-
-    uvloop's clock counts whole milliseconds, so a finer deadline fires up to half a millisecond early. anyio
-    then busy-waits until the deadline, which costs 0.65 ms of CPU time per timer.
-    """
-    if not isfinite(moment):
-        return moment
-    # Floating-point rounding can leave this just below ``moment``; the next line corrects that.
-    at_ms = ceil(moment * 1000)
-    return at_ms / 1000 if at_ms / 1000 >= moment else (at_ms + 1) / 1000
 
 
 class Instants:

@@ -11,7 +11,6 @@ from urllib.parse import urljoin
 import anyio
 
 from kukuri_sidecar.errors import DecodeError, RelayUnavailable
-from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded, connect
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.relay.client import (
@@ -163,7 +162,7 @@ class RelayLink:
     async def _read(self, websocket: WebSocket, core: RelayClient) -> None:
         while True:
             messages: list[bytes] = []
-            with anyio.CancelScope(deadline=whole_ms(core.deadline())):
+            with anyio.CancelScope(deadline=core.deadline()):
                 messages = await websocket.receive()
             now = anyio.current_time()
             if messages:

@@ -9,7 +9,6 @@ import anyio
 
 from kukuri_sidecar.errors import NoAddresses, Offline
 from kukuri_sidecar.events import Emit
-from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.interfaces import Link, links
 from kukuri_sidecar.net.multicast import Multicast
 from kukuri_sidecar.node.discovery.local_topics import LocalTopics
@@ -125,7 +124,7 @@ class LocalNetwork:
             if record is not None and record != last:
                 last = record
                 yield self._discovered(record)
-            with anyio.CancelScope(deadline=whole_ms(until)) as waiting:
+            with anyio.CancelScope(deadline=until) as waiting:
                 await self._news.wait()
             if waiting.cancelled_caught:
                 return

@@ -16,7 +16,7 @@ from msgspec import Struct
 from kukuri_sidecar.common_types import Sink as SinkName
 from kukuri_sidecar.errors import DialTimeout, InternalError, LimitReached, NoAddresses, Offline, SidecarError
 from kukuri_sidecar.events import Emit, PublishedEvent
-from kukuri_sidecar.net.clock import Instants, whole_ms
+from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.discovery.provider import Policy, Sink, disclosure_of, policy_of
 from kukuri_sidecar.proto.backoff import backoff
 from kukuri_sidecar.proto.core import Rng
@@ -125,7 +125,7 @@ class RecordPublisher:
         while True:
             while anyio.current_time() < self._due:
                 self._earlier = anyio.Event()
-                with anyio.CancelScope(deadline=whole_ms(self._due)):
+                with anyio.CancelScope(deadline=self._due):
                     await self._earlier.wait()
             asked, self._asked = self._asked, []
             self._due = inf

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from kukuri_sidecar.common_types import ProviderKind
 from kukuri_sidecar.errors import DialTimeout, InvalidParams, InvalidPeer, LimitReached, Offline, SidecarError
 from kukuri_sidecar.events import ProviderRequestEvent
-from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -220,7 +219,7 @@ class ProviderRegistry(Service):
                 if not current.open:
                     return
                 current.news = anyio.Event()
-                with anyio.CancelScope(deadline=whole_ms(until)):
+                with anyio.CancelScope(deadline=until):
                     await current.news.wait()
                 if anyio.current_time() >= until:
                     for call in calls:

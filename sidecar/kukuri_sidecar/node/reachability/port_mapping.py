@@ -19,7 +19,6 @@ from contextlib import suppress
 import anyio
 from anyio.abc import TaskStatus
 
-from kukuri_sidecar.net.clock import whole_ms
 from kukuri_sidecar.net.gateway import find_gateway
 from kukuri_sidecar.net.quic import QuicEndpoint
 from kukuri_sidecar.node.config.fields import Config
@@ -162,7 +161,7 @@ class PortMapping(Service):
                 while True:
                     for request in requests:
                         udp.send(request)
-                    with anyio.CancelScope(deadline=whole_ms(lease.deadline())) as self._waiting:
+                    with anyio.CancelScope(deadline=lease.deadline()) as self._waiting:
                         await anyio.wait_readable(udp)
                     now = anyio.current_time()
                     if self._waiting.cancelled_caught:

@@ -17,7 +17,7 @@ from math import inf
 import anyio
 
 from kukuri_sidecar.errors import DecodeError
-from kukuri_sidecar.net.clock import WallMs, whole_ms
+from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.node.rendezvous.search import TopicSearch
@@ -96,7 +96,7 @@ class Roster:
             read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
             if now < min(read_at, renew_at):
                 self._news = anyio.Event()
-                with anyio.CancelScope(deadline=whole_ms(min(read_at, renew_at))):
+                with anyio.CancelScope(deadline=min(read_at, renew_at)):
                     await self._news.wait()
                 continue
             if now >= read_at:
