@@ -126,6 +126,7 @@ class NodeTask:
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
+        gc.collect()  # Otherwise the garbage from importing would be frozen too.
         gc.freeze()  # the imported modules are never freed, so let the garbage collector skip them
         self._loop.call_soon_threadsafe(report)
 

@@ -23,7 +23,6 @@ from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.provider_scheme import ProviderScheme
 from kukuri_sidecar.node.rendezvous.roster import Roster
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
-from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -204,6 +203,8 @@ class Rendezvous(Service):
                 counters=self.counters,
             ).meet()
         if scheme == "tracker":
+            from kukuri_sidecar.node.rendezvous.tracker_scheme import TrackerScheme
+
             return TrackerScheme(
                 self._dht,
                 search.topic_id,
