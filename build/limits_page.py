@@ -1,6 +1,6 @@
 """Write docs/limits.md: the text of limits.md.in with the values that the code has.
 
-A placeholder names a constant (``{rpc/feed.py MAX_EVENTS}``), a configuration field (``{limits.topics}``) or
+A placeholder names a constant (``{rpc/feed.py MAX_BYTES}``), a configuration field (``{limits.topics}``) or
 an option of ``serve`` (``{relay --max-clients}``). It may end in a key of ``UNITS``, such as ``:bytes``.
 """
 

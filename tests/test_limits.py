@@ -27,7 +27,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 """Times and lengths of texts."""
 
 OF_ONE = """
-    node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES
+    node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS net.upnp.MAX_PORTS
@@ -73,7 +73,7 @@ KEPT_FULL = """
     node.persistence.memory.MAX_PEERS node.persistence.memory.MAX_RECORDS node.persistence.memory.MAX_TOPICS
     node.insight.rates.MAX_NOTES proto.dht.saved.MAX_SAVED_NODES proto.latencies.MAX_KEPT
     proto.tally.MAX_SERVERS proto.history.limits.max_bytes proto.history.limits.max_messages
-    rpc.methods.history.max_bytes rpc.methods.history.max_messages
+    rpc.methods.history.max_bytes rpc.methods.history.max_messages proto.direct.limits.MAX_IDS
 """
 """Limits of caches and saved data, which are normally full."""
 

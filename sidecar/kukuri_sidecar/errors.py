@@ -217,6 +217,18 @@ class PeerBlocked(SidecarError):
     kind, code = "peer_blocked", 1103
 
 
+class UnsupportedByPeer(SidecarError):
+    """The peer takes no direct messages: it is a plain iroh node or an older sidecar. Use a topic."""
+
+    kind, code = "unsupported_by_peer", 1104
+
+
+class NotDelivered(SidecarError):
+    """The message was not delivered; `reason` is `not_listening`, `busy`, `out_of_order` or `timeout`."""
+
+    kind, code, retryable = "not_delivered", 1105, True
+
+
 # --- 12xx: network -------------------------------------------------------------------------------------
 
 
@@ -282,7 +294,7 @@ class UnknownTopic(SidecarError):
 
 
 class MessageTooLarge(SidecarError):
-    """The payload has `size` bytes, but the topic allows only `limit`."""
+    """The payload has `size` bytes, but the topic or the peer allows only `limit`."""
 
     kind, code = "message_too_large", 1301
 

@@ -45,6 +45,9 @@ class Event(Struct, tag_field="type"):
 Emit = Callable[[Event], None]
 """Receives each event synchronously, on the event loop's thread; it must not block."""
 
+HandOver = Callable[[Event, Callable[[bool], None]], bool]
+"""Emits an event, or returns False if nobody subscribes. The callback later learns if it was written."""
+
 
 class NodeStatus(Struct):
     """The fields that `node.info` and `node.changed` share."""
@@ -129,6 +132,17 @@ class PeerStateEvent(Event, tag="peer.state"):
             "node). Otherwise null."
         ),
     ]
+
+
+class PeerMessageEvent(Event, tag="peer.message"):
+    """A peer has sent this node a message with `peer.send`.
+
+    If the sender retries a message after this sidecar has restarted, the same `message_id` can arrive again.
+    """
+
+    endpoint_id: Annotated[EndpointIdHex, Meta(description="The sender, authenticated by the connection.")]
+    message_id: Annotated[str, Meta(description="Id of the message, chosen by the sender.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
 
 
 class IdentityDuplicateEvent(Event, tag="identity.duplicate"):
@@ -487,6 +501,7 @@ EVENTS: tuple[type[Event], ...] = (
     DiagnosticsResultEvent,
     SourceChangedEvent,
     PeerStateEvent,
+    PeerMessageEvent,
     IdentityDuplicateEvent,
     TopicStateEvent,
     PeerFoundEvent,

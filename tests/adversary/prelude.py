@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 import anyio
 
-from kukuri_sidecar.rpc.feed import MAX_EVENTS
+from kukuri_sidecar.rpc.event_queue import MAX_EVENTS
 from peers.sidecar import Sidecar
 from peers.swarm import TOPIC, Member
 

@@ -15,6 +15,7 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
+from kukuri_sidecar.wire import direct
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
@@ -82,6 +83,12 @@ _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
     "hello": [encode_hello(HelloAnswer(1, CopyStatus.NONE, 2, 3))],
+    "direct": [
+        direct.encode_direct(direct.DirectGreeting(1)),
+        direct.encode_direct(direct.DirectWelcome(1, 2)),
+        direct.encode_direct(direct.DirectMessage(2, "b", "a", b"hello")),
+        direct.encode_direct(direct.DirectReceipt(2, direct.DirectStatus.BUSY, 4096)),
+    ],
     "history": [
         encode_history(
             HistoryRequest(TopicId(bytes(32)), 1, position_at(2), 3, 4, 5, 6, ((bytes(36), 7, 8),))

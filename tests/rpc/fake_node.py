@@ -172,6 +172,7 @@ class Node:
         self.topics = self.history = Topics(emit)
         self.history.warnings = []
         self.peers = Peers()
+        self.direct = SimpleNamespace()
         self.discovery = Discovery(emit)
         self.insight = SimpleNamespace(tick=lambda: None)
 

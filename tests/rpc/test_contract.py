@@ -49,6 +49,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.history", {"topic_id": "68" * 32}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
+    ("peer.send", {"endpoint_id": PEER, "payload_b64": "aGVsbG8=", "timeout_ms": 1}),
     ("peer.connect", {"peer": f"{PEER}@127.0.0.1:9"}),
     ("peer.set", {"endpoint_id": PEER, "weight": 1}),
     ("peer.list", {}),
@@ -64,7 +65,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("identity.rotate", {}),
     ("events.unsubscribe", {"subscription": 1}),
 ]
-FAILS = {"peer.connect", "discovery.resolve", "provider.respond"}  # these need another peer to succeed
+FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond"}  # these need another peer
 OWN_LIFE = {"initialize", "shutdown"}  # tested in separate processes
 QUICK_BITS = 8  # of a proof of work; the largest allowed value would take a quarter of an hour
 

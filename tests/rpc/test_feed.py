@@ -11,8 +11,9 @@ from hypothesis import strategies as st
 
 from kukuri_sidecar import events
 from kukuri_sidecar.errors import InvalidParams, LimitReached, UnknownSubscription
-from kukuri_sidecar.rpc import feed
-from kukuri_sidecar.rpc.feed import MAX_EVENTS, MAX_SUBSCRIPTIONS, Feed
+from kukuri_sidecar.rpc import event_queue, feed
+from kukuri_sidecar.rpc.event_queue import MAX_EVENTS
+from kukuri_sidecar.rpc.feed import MAX_SUBSCRIPTIONS, Feed
 
 TOPICS = ["aa" * 32, "bb" * 32, "cc" * 32]
 PEER = "11" * 32
@@ -139,9 +140,9 @@ def test_every_event_is_received_or_counted(
     steps: list[tuple[str, str, int]], max_events: int, max_bytes: int, max_topics: int
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(feed, "MAX_EVENTS", max_events)
+        patch.setattr(event_queue, "MAX_EVENTS", max_events)
         patch.setattr(feed, "MAX_BYTES", max_bytes)
-        patch.setattr(feed, "MAX_TOPICS", max_topics)
+        patch.setattr(event_queue, "MAX_TOPICS", max_topics)
         source = Feed(nothing)
         books: dict[int, Ledger] = {}
         now = 0.0
@@ -235,7 +236,7 @@ def test_the_ring_at_its_limit(count: int, missed: int) -> None:
 
 def test_the_busiest_topic_loses_its_oldest_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     """A flood in one topic causes no losses in other topics or of events without a topic."""
-    monkeypatch.setattr(feed, "MAX_EVENTS", 6)
+    monkeypatch.setattr(event_queue, "MAX_EVENTS", 6)
     quiet, loud = TOPICS[0], TOPICS[1]
     source = started((["*"], None))
     source.publish(log(), 0.0, 0)  # 1
@@ -258,7 +259,7 @@ def test_the_busiest_topic_loses_its_oldest_in_place(monkeypatch: pytest.MonkeyP
 
 
 def test_without_topics_the_oldest_state_events_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed, "MAX_EVENTS", 2)
+    monkeypatch.setattr(event_queue, "MAX_EVENTS", 2)
     source = started()
     for index in range(5):
         source.publish(peer_state(f"{index:064x}"), 0.0, 0)
@@ -270,7 +271,7 @@ def test_without_topics_the_oldest_state_events_go(monkeypatch: pytest.MonkeyPat
 
 
 def test_a_loss_after_a_lagged_was_read_is_a_new_lagged(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed, "MAX_EVENTS", 2)
+    monkeypatch.setattr(event_queue, "MAX_EVENTS", 2)
     source = started()
     for _ in range(4):
         source.publish(message(), 0.0, 0)
@@ -297,7 +298,7 @@ def test_the_fullest_subscription_pays_for_the_shared_bytes(monkeypatch: pytest.
 
 @pytest.mark.parametrize("over", [-1, 0, 1])
 def test_topics_whose_losses_are_told_are_bounded(over: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed, "MAX_EVENTS", 1)
+    monkeypatch.setattr(event_queue, "MAX_EVENTS", 1)
     source = started()
     topics = [f"{number:064x}" for number in range(feed.MAX_MISSED_TOPICS + over)]
     for topic in topics:
@@ -459,7 +460,7 @@ def test_filter_by_topic_leaves_events_without_one_alone() -> None:
 
 
 def test_lagged_passes_every_filter(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed, "MAX_EVENTS", 1)
+    monkeypatch.setattr(event_queue, "MAX_EVENTS", 1)
     source = started((["topic.message"], None))
     for _ in range(3):
         source.publish(message(), 0.0, 0)

@@ -11,6 +11,7 @@ from msgspec import Struct
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.dht.dht_service import DhtService
+from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.discovery.discovery_service import DiscoveryService
 from kukuri_sidecar.node.history.history import History
 from kukuri_sidecar.node.insight.insight import Insight
@@ -74,6 +75,7 @@ class Node:
         self.topics = topics = Topics(context, peers, local.peer_data, endpoint.carried, self.rendezvous)
         self.history = add(History(context, topics, peers.reputation, state.profile, state.topics))
         add(topics)
+        self.direct = add(DirectMessages(context, peers, topics.swarm))
         add(PortMapping(context, endpoint, local))
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))

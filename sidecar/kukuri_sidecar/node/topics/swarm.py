@@ -24,6 +24,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
+from kukuri_sidecar.node.topics.direct_stream import DIRECT_STREAM, DirectListener
 from kukuri_sidecar.node.topics.gossip_link import (
     CLOSE_GOODBYE,
     MAX_BACKLOG_BYTES,
@@ -164,6 +165,8 @@ class Swarm:
         self._bandwidth = bandwidth
         self._turns = SendTurns(bandwidth, timer_queue)
         self._links = Links(peers.own_id)
+        self.link_of = self._links.get
+        self.direct: DirectListener | None = None
         self.history = HistoryStreams(
             self._links, bandwidth, lambda peer: self._announces and peers.is_sidecar(peer)
         )
@@ -292,6 +295,8 @@ class Swarm:
         self._watch.probe_when_silent(link.peer, now)
         self._owner.linked(connection.peer)
         self._owner.restart_history(connection.peer)
+        if self.direct:
+            self.direct.link_changed(link)
         return link
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
@@ -308,6 +313,8 @@ class Swarm:
         if self._owner.max_message_bytes(topic_id) is None:
             if topic_id == HISTORY_STREAM:
                 self.history.receive(link.peer, bodies)
+            elif self.direct and topic_id == DIRECT_STREAM:
+                self.direct.received(link, bodies)
             # Like iroh-gossip, ignore frames of topics that we have not joined, but keep the stream open in
             # case we join later.
             return
@@ -340,6 +347,9 @@ class Swarm:
 
     def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
         """Report oversize frames. The peer is not penalized, as it may have joined with a higher limit."""
+        if self.direct and topic_id == DIRECT_STREAM:
+            self.direct.received(link, frames)
+            return
         for size, message_id in frames:
             self._owner.too_large(topic_id, link.peer, size)
             if message_id is not None:
@@ -421,6 +431,8 @@ class Swarm:
         self._watch.closed(link)
         if was_written:
             self.handle(PeerDisconnected(link.peer))
+        if self.direct:
+            self.direct.link_changed(link, reason)
 
     # --- the pump --------------------------------------------------------------------------------------
 
@@ -541,6 +553,8 @@ class Swarm:
         link.flush(now)
         self._dirty.pop(link, None)
         link.finish()
+        if self.direct:
+            self.direct.link_changed(link)
         if not link.connection.backlog():
             link.connection.close(0, CLOSE_GOODBYE)
             return
@@ -613,4 +627,6 @@ class Swarm:
     def _max_message_bytes(self, topic_id: TopicId) -> int:
         if self.history.listener and topic_id == HISTORY_STREAM:
             return HISTORY_FRAME_BYTES
+        if self.direct and topic_id == DIRECT_STREAM:
+            return self.direct.max_frame_bytes()
         return self._owner.max_message_bytes(topic_id) or self._default_max_bytes

@@ -52,6 +52,7 @@ _LATE = (
     "peer.disconnect",
     "peer.set",
     "peer.list",
+    "peer.send",
     "topic.join",
     "topic.leave",
     "topic.publish",
@@ -71,6 +72,7 @@ def contract() -> dict[str, Method]:
     """Import and return all methods, in the order in which the API reference lists them."""
     from kukuri_sidecar.rpc.methods import (
         configuration,
+        direct,
         discovery,
         history,
         insight,
@@ -97,6 +99,7 @@ def contract() -> dict[str, Method]:
         peers.peer_disconnect,
         peers.peer_set,
         peers.peer_list,
+        direct.peer_send,
         topics.topic_join,
         topics.topic_leave,
         topics.topic_publish,

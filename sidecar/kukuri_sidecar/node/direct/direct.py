@@ -1,0 +1,94 @@
+"""The service for direct messages. To save memory, it imports the implementation on first use."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import anyio
+from anyio.abc import TaskGroup, TaskStatus
+
+from kukuri_sidecar.events import HandOver
+from kukuri_sidecar.net.quic import ConnectionLost
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import Fill, NodeContext, Service
+from kukuri_sidecar.node.topics.gossip_link import GossipLink
+from kukuri_sidecar.node.topics.swarm import Swarm
+from kukuri_sidecar.proto.direct.limits import MAX_IDLE_INBOXES, MAX_QUEUED, MAX_QUEUED_BYTES
+from kukuri_sidecar.wire.gossip_messages import SkippedFrame
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.node.direct.messenger import Messenger
+
+
+class DirectMessages(Service):
+    """Sends and receives direct messages. Received messages are refused until ``hand_over`` is set."""
+
+    _tasks: TaskGroup
+
+    def __init__(self, context: NodeContext, peers: PeerPool, swarm: Swarm) -> None:
+        self.hand_over: HandOver = lambda _event, _done: False
+        self._context = context
+        self._peers = peers
+        self._link_of = swarm.link_of
+        self._messenger: Messenger | None = None
+        swarm.direct = self
+
+    @property
+    def messenger(self) -> Messenger:
+        """The implementation, which is created on first access."""
+        if self._messenger is None:
+            from kukuri_sidecar.node.direct.messenger import Messenger
+
+            self._messenger = Messenger(
+                self._context,
+                self._peers,
+                self._link_of,
+                # Both attributes may be set after the first frame arrives, so look them up on each call.
+                lambda event, done: self.hand_over(event, done),
+                lambda task: self._tasks.start_soon(task),
+            )
+        return self._messenger
+
+    async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
+        """Run the dials that messages need, until cancelled."""
+        async with anyio.create_task_group() as self._tasks:
+            task_status.started()
+            await anyio.sleep_forever()
+
+    def configure(self, config: Config) -> None:
+        """Apply changed size and rate limits."""
+        if self._messenger:
+            self._messenger.configure(config)
+
+    def fill(self) -> Fill:
+        """Return the usage of the limits on received messages, as limit name -> (used, maximum)."""
+        inboxes = self._messenger.receiver.inboxes if self._messenger else None
+        return {
+            "direct_messages": (inboxes.queued if inboxes else 0, MAX_QUEUED),
+            "direct_bytes": (inboxes.queued_bytes if inboxes else 0, MAX_QUEUED_BYTES),
+            "direct_past_senders": (len(inboxes.idle) if inboxes else 0, MAX_IDLE_INBOXES),
+        }
+
+    def observable(self) -> Sequence[str]:
+        """Return a line for the privacy report once direct messages are in use."""
+        line = (
+            "a direct message is read only by its receiver, who sees the sender's endpoint id; "
+            "the sender learns whether the receiving application listens"
+        )
+        return [line] if self._messenger else []
+
+    def max_frame_bytes(self) -> int:
+        """Return the size above which a received frame is discarded."""
+        return self.messenger.max_frame_bytes
+
+    def received(self, link: GossipLink, frames: Sequence[bytes | SkippedFrame]) -> None:
+        """Handle the frames of a peer's direct message stream."""
+        for frame in frames:
+            self.messenger.receive(link, frame)
+
+    def link_changed(self, link: GossipLink, lost: ConnectionLost | None = None) -> None:
+        """Handle a link that has opened, has ended its streams, or has closed with the reason ``lost``."""
+        if self._messenger:
+            self._messenger.link_changed(link, lost)

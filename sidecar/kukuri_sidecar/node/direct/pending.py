@@ -1,0 +1,79 @@
+"""A direct message that awaits its receipt, and the error that each outcome becomes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import copy
+
+import anyio
+
+from kukuri_sidecar.errors import InvalidParams, MessageTooLarge, NotDelivered, OutcomeUnknown, SidecarError
+from kukuri_sidecar.wire.direct import DirectReceipt, DirectStatus
+
+_REFUSALS = {
+    DirectStatus.NOT_LISTENING: "the peer's application has not subscribed to peer.message: try again later",
+    DirectStatus.BUSY: "the peer's application does not keep up with its events: try again later",
+    DirectStatus.OUT_OF_ORDER: "the peer does not know the message named by `after`: send that one first, "
+    "or leave `after` out if it has succeeded",
+}
+
+
+class PendingMessage:
+    """One ``peer.send`` call. Once ``done`` is set, ``error`` is None if the message was delivered."""
+
+    def __init__(
+        self, message_id: str, after: str, payload: bytes, on_done: Callable[[PendingMessage], None]
+    ) -> None:
+        self.message_id = message_id
+        self.after = after
+        self.payload = payload
+        # The numbers of the transmissions without a receipt. Any of them may have been delivered.
+        self.unanswered: list[int] = []
+        self.done = anyio.Event()
+        self.error: SidecarError | None = None
+        self.is_duplicate = False
+        self._on_done = on_done
+
+    def settle(self, receipt: DirectReceipt) -> None:
+        """End the call with the outcome that the peer reports."""
+        self.unanswered.remove(receipt.number)
+        status, limit = receipt.status, receipt.max_payload_bytes
+        if status in _REFUSALS:
+            self.fail(NotDelivered(_REFUSALS[status], reason=status.name.lower()))
+        elif status is DirectStatus.TOO_LARGE:
+            self.fail(too_large(self.payload, limit, "the peer"))
+        elif status is DirectStatus.ID_REUSED:
+            reason = "the peer has received another payload with this id"
+            self.fail(InvalidParams(f"message_id: {reason}", path="message_id", reason=reason))
+        else:
+            self.is_duplicate = status is DirectStatus.DUPLICATE
+            self._end(None)
+
+    def fail(self, error: SidecarError) -> None:
+        """End the call with ``error``, or with OutcomeUnknown if the message may have been delivered."""
+        if self.unanswered:
+            reason = error.details["reason"] if isinstance(error, NotDelivered) else error.kind
+            self.give_up(str(reason))
+        else:
+            self._end(copy(error))
+
+    def give_up(self, reason: str) -> None:
+        """End the call with OutcomeUnknown."""
+        text = f"the message may have arrived ({reason}): send it again with the same message_id"
+        self._end(OutcomeUnknown(text, message_id=self.message_id, reason=reason))
+
+    def expire(self, _now: float) -> None:
+        """End the call because its time limit has passed."""
+        self.fail(NotDelivered("the message could not be sent in time: try again later", reason="timeout"))
+
+    def _end(self, error: SidecarError | None) -> None:
+        if not self.done.is_set():
+            self.error = error
+            self.done.set()
+            self._on_done(self)
+
+
+def too_large(payload: bytes, limit: int, whose: str) -> MessageTooLarge:
+    """Create the error for a payload above the limit of the node that ``whose`` names."""
+    text = f"payload of {len(payload)} bytes, but gossip.max_message_bytes of {whose} allows {limit}"
+    return MessageTooLarge(text, limit=limit, size=len(payload))

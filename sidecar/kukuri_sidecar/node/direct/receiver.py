@@ -1,0 +1,72 @@
+"""Passes received direct messages to the application, and sends a receipt for each.
+
+The application gets one message per peer at a time. The outcome of all earlier messages is therefore known
+when a message is checked for being a duplicate or out of order.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from kukuri_sidecar.events import HandOver, PeerMessageEvent
+from kukuri_sidecar.node.direct.stream import max_payload_bytes, write
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.gossip_link import GossipLink
+from kukuri_sidecar.proto.direct.inboxes import PeerInbox, PeerInboxes
+from kukuri_sidecar.wire.direct import DirectMessage, DirectReceipt, DirectStatus, DirectWelcome
+from kukuri_sidecar.wire.ids import EndpointId
+
+
+class DirectReceiver:
+    """Answers greetings and messages on the link on which they arrived."""
+
+    def __init__(self, context: NodeContext, peers: PeerPool, hand_over: HandOver) -> None:
+        self.inboxes: PeerInboxes[GossipLink] = PeerInboxes(context.rng)
+        self._context = context
+        self._peers = peers
+        self._hand_over = hand_over
+
+    def welcome(self, link: GossipLink, number: int) -> None:
+        """Answer a greeting, unless we are configured to look like a plain iroh node."""
+        if self._context.config.gossip.announce_capabilities and not link.connection.is_closed:
+            write(link, DirectWelcome(number, self.inboxes.open(link.peer).epoch))
+
+    def receive(self, link: GossipLink, message: DirectMessage) -> None:
+        """Queue a message for the application. Messages of a peer that we have not welcomed are ignored."""
+        inbox = self.inboxes.active.get(link.peer)
+        if inbox is None:
+            return
+        if not self.inboxes.push(inbox, message, link):
+            self.send_receipt(link, message.number, DirectStatus.BUSY)
+        elif len(inbox.queue) == 1:
+            self._deliver_next(link.peer, inbox)
+
+    def send_receipt(self, link: GossipLink, number: int, status: DirectStatus) -> None:
+        """Report the outcome of a transmission, but only to a peer that we have welcomed."""
+        if link.peer in self.inboxes.active:
+            write(link, DirectReceipt(number, status, max_payload_bytes(self._context.config)))
+
+    def release(self, peer: EndpointId) -> None:
+        """Allow the peer's inbox to be evicted if the peer is disconnected."""
+        if self._peers.connection(peer) is None:
+            self.inboxes.close(peer)
+
+    def _deliver_next(self, peer: EndpointId, inbox: PeerInbox[GossipLink]) -> None:
+        while inbox.queue:
+            message, _ = inbox.queue[0]
+            objection = inbox.objection(message)
+            if objection is None and not self._peers.reputation.refuses(peer):
+                event = PeerMessageEvent(peer.hex(), message.message_id, message.payload)
+                if self._hand_over(event, partial(self._handed_over, peer, inbox)):
+                    return
+            self._settle(inbox, objection or DirectStatus.NOT_LISTENING)
+        self.release(peer)
+
+    def _handed_over(self, peer: EndpointId, inbox: PeerInbox[GossipLink], is_written: bool) -> None:
+        self._settle(inbox, DirectStatus.DELIVERED if is_written else DirectStatus.BUSY)
+        self._deliver_next(peer, inbox)
+
+    def _settle(self, inbox: PeerInbox[GossipLink], status: DirectStatus) -> None:
+        message, link = self.inboxes.pop(inbox, status)
+        self.send_receipt(link, message.number, status)

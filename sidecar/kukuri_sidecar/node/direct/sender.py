@@ -1,0 +1,169 @@
+"""Sends direct messages to one peer: dials it, greets it, and retransmits after a reconnect."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from math import inf
+from typing import Protocol
+
+import anyio
+
+from kukuri_sidecar.common_types import MAX_TIMEOUT_MS
+from kukuri_sidecar.errors import Cancelled, Refused, SidecarError, UnsupportedByPeer
+from kukuri_sidecar.net.quic import ConnectionLost
+from kukuri_sidecar.node.direct.pending import PendingMessage
+from kukuri_sidecar.node.direct.stream import write
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.gossip_link import CLOSE_GOODBYE, GossipLink
+from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.proto.direct.limits import MAX_IDS
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
+from kukuri_sidecar.wire.ids import EndpointId
+
+GREET_AGAIN_S = 1.0  # Greetings repeat at this interval. Their QUIC ACKs show that a silent peer is alive.
+# A live peer that ignores this many greetings lacks direct messages. Admission delays a welcome by up to 1 s.
+GREETINGS = 5
+REDIAL_S = 0.5  # Minimum interval between dials, in case the peer closes every connection.
+CONGESTED_S = 0.05  # A link that takes no payloads is tried again after this long.
+
+
+class SenderOwner(Protocol):
+    """What the senders of all peers share."""
+
+    context: NodeContext
+    peers: PeerPool
+    rate: TokenBucket
+    senders: dict[EndpointId, DirectSender]
+    link_of: Callable[[EndpointId], GossipLink | None]
+    start_task: Callable[[Callable[[], Awaitable[None]]], object]
+
+
+class DirectSender:
+    """The pending messages to one peer. It leaves ``owner.senders`` when it has no message and no link."""
+
+    def __init__(self, owner: SenderOwner, peer: EndpointId) -> None:
+        self._owner = owner
+        self._peer = peer
+        self._timers = owner.context.timer_queue
+        # Key: message, in call order. Value: its transmission number on the current link, None if unsent.
+        self._pending: dict[PendingMessage, int | None] = {}
+        self._number = owner.context.rng.getrandbits(62)
+        self._link: GossipLink | None = None
+        self._epoch: int | None = None
+        self._is_welcome = False
+        self._greeted_at = -inf
+        self._ignored_greetings = 0
+        self._is_dialling = False
+        self._dial_at = -inf
+
+    def send(self, message_id: str, after: str, payload: bytes, timeout_s: float) -> PendingMessage:
+        """Queue a message behind the earlier ones."""
+        now, message = anyio.current_time(), PendingMessage(message_id, after, payload, self._remove)
+        self._pending[message] = None
+        self._timers.set(message, now + timeout_s, message.expire)
+        self._advance(now)
+        return message
+
+    def welcomed(self, welcome: DirectWelcome) -> None:
+        """Start sending. A message is not retransmitted if the peer could miss that it is a duplicate."""
+        if self._is_welcome or welcome.number != self._number:
+            return
+        for message in [message for message in self._pending if message.unanswered]:
+            if welcome.epoch != self._epoch or self._number - message.unanswered[0] >= MAX_IDS:
+                message.give_up("peer_forgot")
+        self._epoch, self._is_welcome = welcome.epoch, True
+        self._advance(anyio.current_time())
+
+    def settle(self, receipt: DirectReceipt) -> None:
+        """End the call that a receipt answers, if it is still pending."""
+        for message, number in self._pending.items():
+            if number == receipt.number:
+                message.settle(receipt)
+                return
+
+    def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
+        """Continue on the peer's current link, or dial again unless the close was meant to keep us apart."""
+        if lost and link is self._link and self._owner.link_of(self._peer) is None:
+            is_routine = lost.reason in (CLOSE_GOODBYE, "superseded")
+            if lost.kind == "closed" and not self._is_welcome and not is_routine:
+                self._fail_all(Refused("the peer closed the connection instead of admitting us"))
+            elif not lost.by_peer and lost.reason == "disconnected by the application":
+                self._fail_all(Cancelled("disconnected meanwhile"))
+        self._advance(anyio.current_time())
+
+    def _advance(self, now: float) -> None:
+        self._timers.set(self, self._step(now), self._advance)
+
+    def _step(self, now: float) -> float:
+        """Dial, greet or transmit, whichever is due. Return the time of the next step, or inf."""
+        link = self._owner.link_of(self._peer)
+        if link is not self._link or (link and link.is_finishing):
+            self._start_over(link)
+        if link is None:
+            return self._connect(now)
+        if not self._pending:
+            return inf
+        if link.is_finishing:
+            return now + CONGESTED_S
+        return self._transmit(link, now) if self._is_welcome else self._greet(link, now)
+
+    def _start_over(self, link: GossipLink | None) -> None:
+        self._link, self._is_welcome = link, False
+        self._greeted_at, self._ignored_greetings = -inf, 0
+        self._number += 1
+        self._pending = dict.fromkeys(self._pending)
+
+    def _connect(self, now: float) -> float:
+        if self._is_dialling:
+            return inf
+        if not self._pending:
+            del self._owner.senders[self._peer]
+        elif now < self._dial_at:
+            return self._dial_at
+        else:
+            self._is_dialling, self._dial_at = True, now + REDIAL_S
+            self._owner.start_task(self._dial)
+        return inf
+
+    async def _dial(self) -> None:
+        try:
+            await self._owner.peers.connect(PeerHint(self._peer, (), ()), MAX_TIMEOUT_MS / 1000)
+        except SidecarError as error:
+            self._fail_all(error)
+        self._is_dialling = False
+        self._advance(anyio.current_time())
+
+    def _greet(self, link: GossipLink, now: float) -> float:
+        if now < self._greeted_at + GREET_AGAIN_S:
+            return self._greeted_at + GREET_AGAIN_S
+        self._ignored_greetings += -inf < self._greeted_at <= link.connection.heard_at
+        if link.connection.is_iroh or self._ignored_greetings >= GREETINGS:
+            reason = "plain_iroh" if link.connection.is_iroh else "no_answer"
+            self._fail_all(UnsupportedByPeer("the peer takes no direct messages: use a topic", reason=reason))
+            self._start_over(link)  # The next call asks again, because the peer's configuration can change.
+            return inf
+        self._greeted_at = now
+        write(link, DirectGreeting(self._number))
+        return now + GREET_AGAIN_S
+
+    def _transmit(self, link: GossipLink, now: float) -> float:
+        for message in [message for message, number in self._pending.items() if number is None]:
+            if wait_s := self._owner.rate.wait_s(now):
+                return now + wait_s
+            frame = DirectMessage(self._number + 1, message.message_id, message.after, message.payload)
+            if link.is_behind or not write(link, frame):
+                return now + CONGESTED_S
+            self._owner.rate.take(now)
+            self._pending[message] = self._number = frame.number
+            message.unanswered.append(frame.number)
+        return inf
+
+    def _fail_all(self, error: SidecarError) -> None:
+        for message in list(self._pending):
+            message.fail(error)
+
+    def _remove(self, message: PendingMessage) -> None:
+        del self._pending[message]
+        self._timers.cancel(message)

@@ -1,0 +1,27 @@
+"""The interface through which direct messages share the gossip connections."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from kukuri_sidecar.net.quic import ConnectionLost
+from kukuri_sidecar.node.topics.gossip_link import GossipLink
+from kukuri_sidecar.wire.gossip_messages import SkippedFrame
+from kukuri_sidecar.wire.ids import TopicId
+
+# The header of the stream for direct messages has this value in place of a topic id.
+DIRECT_STREAM = TopicId(b"kukuri-sidecar/direct/1".ljust(32, b"\0"))
+
+
+class DirectListener(Protocol):
+    """Receives the frames of direct message streams. Called on the event loop."""
+
+    def max_frame_bytes(self) -> int:
+        """Return the size above which a frame is discarded."""
+
+    def received(self, link: GossipLink, frames: Sequence[bytes | SkippedFrame]) -> None:
+        """Handle frame bodies, and notices of frames that were discarded for their size."""
+
+    def link_changed(self, link: GossipLink, lost: ConnectionLost | None = None) -> None:
+        """Handle a link that has opened, has ended its streams, or has closed with the reason ``lost``."""

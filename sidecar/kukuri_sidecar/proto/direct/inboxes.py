@@ -1,0 +1,82 @@
+"""Queues received direct messages per peer, and decides which of them the application gets."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Generic, TypeVar
+
+from kukuri_sidecar.proto.core import Rng
+from kukuri_sidecar.proto.direct.limits import (
+    MAX_IDLE_INBOXES,
+    MAX_IDS,
+    MAX_QUEUED,
+    MAX_QUEUED_BYTES,
+    MAX_QUEUED_PER_PEER,
+)
+from kukuri_sidecar.wire.direct import DirectMessage, DirectStatus
+from kukuri_sidecar.wire.ids import EndpointId
+
+_LinkT = TypeVar("_LinkT")
+
+
+class PeerInbox(Generic[_LinkT]):
+    """One peer's waiting messages, each with the link for its receipt, and the ids already delivered."""
+
+    def __init__(self, epoch: int) -> None:
+        self.epoch = epoch
+        self.queue: deque[tuple[DirectMessage, _LinkT]] = deque()
+        self.delivered: dict[str, int] = {}  # Key: message id, oldest first. Value: hash of the payload.
+
+    def objection(self, message: DirectMessage) -> DirectStatus | None:
+        """Return why the application must not get the message, or None if it should."""
+        known = self.delivered.get(message.message_id)
+        if known is not None:
+            return DirectStatus.DUPLICATE if known == hash(message.payload) else DirectStatus.ID_REUSED
+        if message.after and message.after not in self.delivered:
+            return DirectStatus.OUT_OF_ORDER
+        return None
+
+
+class PeerInboxes(Generic[_LinkT]):
+    """The inboxes of all peers. ``idle`` holds those of disconnected peers, oldest first."""
+
+    def __init__(self, rng: Rng) -> None:
+        self._rng = rng
+        self.active: dict[EndpointId, PeerInbox[_LinkT]] = {}
+        self.idle: dict[EndpointId, PeerInbox[_LinkT]] = {}
+        self.queued = 0
+        self.queued_bytes = 0
+
+    def open(self, peer: EndpointId) -> PeerInbox[_LinkT]:
+        """Return the peer's inbox, creating it if needed. It cannot be evicted until ``close`` is called."""
+        if peer not in self.active:
+            self.active[peer] = self.idle.pop(peer, None) or PeerInbox(self._rng.getrandbits(64))
+        return self.active[peer]
+
+    def close(self, peer: EndpointId) -> None:
+        """Allow the peer's inbox to be evicted. Does nothing while the inbox has waiting messages."""
+        if peer in self.active and not self.active[peer].queue:
+            self.idle[peer] = self.active.pop(peer)
+            if len(self.idle) > MAX_IDLE_INBOXES:
+                del self.idle[next(iter(self.idle))]
+
+    def push(self, inbox: PeerInbox[_LinkT], message: DirectMessage, link: _LinkT) -> bool:
+        """Queue a message, or return False if that would exceed a limit."""
+        size = self.queued_bytes + len(message.payload)
+        if len(inbox.queue) >= MAX_QUEUED_PER_PEER or self.queued >= MAX_QUEUED or size > MAX_QUEUED_BYTES:
+            return False
+        inbox.queue.append((message, link))
+        self.queued += 1
+        self.queued_bytes = size
+        return True
+
+    def pop(self, inbox: PeerInbox[_LinkT], status: DirectStatus) -> tuple[DirectMessage, _LinkT]:
+        """Remove and return the oldest message, and remember its id if it was delivered."""
+        message, link = inbox.queue.popleft()
+        self.queued -= 1
+        self.queued_bytes -= len(message.payload)
+        if status is DirectStatus.DELIVERED:
+            inbox.delivered[message.message_id] = hash(message.payload)
+            if len(inbox.delivered) > MAX_IDS:
+                del inbox.delivered[next(iter(inbox.delivered))]
+        return message, link
