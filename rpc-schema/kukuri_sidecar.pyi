@@ -3,7 +3,7 @@ from typing import Any, Literal, Protocol, TypeAlias, overload
 
 from typing_extensions import Required, TypedDict, Unpack
 
-ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited"]
+ErrorKind: TypeAlias = Literal["parse_error", "internal_error", "invalid_params", "method_not_found", "invalid_request", "not_initialized", "already_initialized", "protocol_mismatch", "cancelled", "shutting_down", "invalid_config", "env_locked", "profile_in_use", "identity_corrupt", "storage_error", "unknown_subscription", "outcome_unknown", "host_identity", "invalid_peer", "no_addresses", "unknown_peer", "peer_blocked", "unsupported_by_peer", "not_delivered", "dial_timeout", "handshake_failed", "identity_mismatch", "refused", "offline", "udp_blocked", "relay_unavailable", "dns_failure", "unknown_topic", "message_too_large", "mode_mismatch", "no_neighbors", "duplicate_message", "limit_reached", "rate_limited"]
 
 class Address(TypedDict, total=False):
     """One address of this node."""
@@ -864,6 +864,36 @@ class PeerListResult(TypedDict, total=False):
     cursor: Required[str | None]
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
+class PeerMessageEvent(EventHeader, total=False):
+    """A peer has sent this node a message with `peer.send`. If the sender retries a message after this sidecar has restarted, the same `message_id` can arrive again."""
+    type: Required[Literal["peer.message"]]
+    endpoint_id: Required[str]
+    """The sender, authenticated by the connection."""
+    message_id: Required[str]
+    """Id of the message, chosen by the sender."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding."""
+
+class PeerSendParams(TypedDict, total=False):
+    """Params of `peer.send`."""
+    endpoint_id: Required[str]
+    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding. `gossip.max_message_bytes` of both nodes limits its size."""
+    message_id: str | None
+    """A unique id in printable ASCII without spaces, such as a UUID. Pass the same id when you retry. null: a random id."""
+    after: str | None
+    """`message_id` of an earlier call that is still pending. This message is delivered only if that one was, so a failure cannot leave a gap."""
+    timeout_ms: int
+    """Time limit in milliseconds, including the dial."""
+
+class PeerSendResult(TypedDict, total=False):
+    """Result of `peer.send`."""
+    message_id: Required[str]
+    """Id of the message, as in the peer's `peer.message`."""
+    duplicate: Required[bool]
+    """true: an earlier attempt had arrived, so the peer emitted no second event."""
+
 class PeerSetParams(TypedDict, total=False):
     """Params of `peer.set`. A null or omitted param leaves the current value unchanged."""
     endpoint_id: Required[str]
@@ -1362,7 +1392,7 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload
@@ -1470,6 +1500,11 @@ class Call(Protocol):
         self, method: Literal["peer.list"], /, *, timeout_s: float = ..., **params: Unpack[PeerListParams]
     ) -> PeerListResult:
         """List the peers that this node knows, connected or not."""
+    @overload
+    def __call__(
+        self, method: Literal["peer.send"], /, *, timeout_s: float = ..., **params: Unpack[PeerSendParams]
+    ) -> PeerSendResult:
+        """Send a message to one sidecar, dialling it if necessary. No shared topic is needed."""
     @overload
     def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]

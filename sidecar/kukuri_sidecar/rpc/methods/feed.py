@@ -10,16 +10,16 @@ from kukuri_sidecar.common_types import Params, Result, TopicIdText
 from kukuri_sidecar.errors import UnknownSubscription
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.event_queue import TYPE_NAMES, matches
 from kukuri_sidecar.rpc.methods.values import invalid, read_topic_ids
 from kukuri_sidecar.rpc.registry import rpc
 
 EventPattern = Annotated[
     str,
     Meta(
-        pattern=r"^[a-z_.]{0,63}\*?$",
         max_length=64,
         description="An event type such as `peer.state`, or a prefix with `*` for a group such as "
-        "`topic.*`. An unknown type is not an error; it matches nothing.",
+        "`topic.*`. A pattern that matches no type is refused with `invalid_params`.",
     ),
 ]
 
@@ -105,6 +105,8 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
         topic_ids = params.topic_ids and [topic_id.hex() for topic_id in read_topic_ids(params.topic_ids)]
+        for index, pattern in enumerate(params.types or ()):
+            _require_match(pattern, f"types[{index}]")
         number = feed.subscribe(params.types, topic_ids)
     elif params.types is not None or params.topic_ids is not None:
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
@@ -119,3 +121,16 @@ def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUns
     """End a subscription. It sends no events after this method's response."""
     last_seq, missed = call.server.feed.unsubscribe(params.subscription)
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)
+
+
+def _require_match(pattern: str, path: str) -> None:
+    """Raise InvalidParams, naming the most similar valid pattern, if ``pattern`` matches no event type."""
+    names = list(TYPE_NAMES.values())
+    if any(matches([pattern], name) for name in names):
+        return
+    from difflib import get_close_matches
+
+    groups = [f"{name.partition('.')[0]}.*" for name in names if "." in name]
+    nearest = get_close_matches(pattern.lower(), names + groups, n=1)
+    advice = f"did you mean {nearest[0]!r}?" if nearest else f"the types are {', '.join(sorted(names))}"
+    raise invalid(path, f"no event type matches {pattern!r}; {advice}")
