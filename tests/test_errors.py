@@ -31,6 +31,8 @@ CONTRACT = {
     "no_addresses": 1101,
     "unknown_peer": 1102,
     "peer_blocked": 1103,
+    "unsupported_by_peer": 1104,
+    "not_delivered": 1105,
     "dial_timeout": 1200,
     "handshake_failed": 1201,
     "identity_mismatch": 1202,

@@ -77,4 +77,4 @@ def test_a_changed_limit_fails_until_the_page_is_written_again(
 
 def test_a_removed_limit_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(feed, "MAX_BYTES")
-    assert limits_page.drift() == ["build/limits.md.in: the code has no {rpc/feed.py MAX_BYTES}"]
+    assert limits_page.drift() == ["build/limits.md.in: the code has no {rpc/feed.py MAX_BYTES:bytes}"]

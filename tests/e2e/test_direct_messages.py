@@ -76,7 +76,7 @@ async def test_ten_thousand_messages_survive_a_kill_of_each_side(tmp_path: Path)
 
 
 async def test_no_success_while_the_event_is_unwritten() -> None:
-    """The receiving host stops reading, and 3.7 MB of events are more than its pipe holds."""
+    """The receiving host stops reading, and the events are more than its pipe holds."""
     async with nodes(2, config=LARGE) as (sender, receiver):
         await sender.call("peer.connect", peer=receiver.address)
         await sender.call("peer.send", **to(receiver))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import HandOver
@@ -31,7 +31,7 @@ class Messenger:
         peers: PeerPool,
         link_of: Callable[[EndpointId], GossipLink | None],
         hand_over: HandOver,
-        start_task: Callable[[Callable[[], Awaitable[None]]], object],
+        start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object],
     ) -> None:
         self.context = context
         self.peers = peers

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from math import inf
 from typing import Protocol
 
@@ -37,7 +37,7 @@ class SenderOwner(Protocol):
     rate: TokenBucket
     senders: dict[EndpointId, DirectSender]
     link_of: Callable[[EndpointId], GossipLink | None]
-    start_task: Callable[[Callable[[], Awaitable[None]]], object]
+    start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object]
 
 
 class DirectSender:

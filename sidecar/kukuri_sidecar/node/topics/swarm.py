@@ -11,11 +11,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import islice
 from math import inf
-from typing import Protocol
 
 import anyio
 
-from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.net.movable_timer import SLACK_S
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
@@ -40,6 +38,7 @@ from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.node.topics.receive_rate_limit import PORTION_S, ReceiveRateLimit
 from kukuri_sidecar.node.topics.send_turns import SendTurns
+from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
 from kukuri_sidecar.node.topics.waiting_frames import Frame, WaitingFrames
 from kukuri_sidecar.proto.gossip.events import (
     ClosePeer,
@@ -95,37 +94,6 @@ FLOOD = 1.1
 HASTE_S = 0.9
 # We read at most this many peers from a membership message. iroh-gossip lists 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
-
-
-class SwarmOwner(Protocol):
-    """Callbacks of the swarm; called on the event loop."""
-
-    def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Handle a new neighbour."""
-
-    def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
-        """Handle the loss of a neighbour."""
-
-    def delivered(self, message: Delivered) -> None:
-        """Handle a received message; called once per message."""
-
-    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
-        """Handle a message of ``size`` bytes that was discarded because it exceeds the topic's limit."""
-
-    def linked(self, peer: EndpointId) -> None:
-        """Handle a new connection to the peer."""
-
-    def restart_history(self, peer: EndpointId) -> None:
-        """Restart the history exchange with a peer that has reconnected or has turned out to be a sidecar."""
-
-    def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """Handle a failed dial."""
-
-    def max_message_bytes(self, topic_id: TopicId) -> int | None:
-        """Return the frame limit of a joined topic, None for any other topic."""
-
-    def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return the receipts that track acknowledgements of a message that we published."""
 
 
 @dataclass

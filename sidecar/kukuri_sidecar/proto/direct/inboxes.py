@@ -50,7 +50,8 @@ class PeerInboxes(Generic[_LinkT]):
     def open(self, peer: EndpointId) -> PeerInbox[_LinkT]:
         """Return the peer's inbox, creating it if needed. It cannot be evicted until ``close`` is called."""
         if peer not in self.active:
-            self.active[peer] = self.idle.pop(peer, None) or PeerInbox(self._rng.getrandbits(64))
+            kept = self.idle.pop(peer, None)
+            self.active[peer] = kept or PeerInbox(self._rng.getrandbits(64))
         return self.active[peer]
 
     def close(self, peer: EndpointId) -> None:
