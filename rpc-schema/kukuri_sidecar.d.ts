@@ -946,7 +946,7 @@ export interface PeerMessageEvent {
 
 /** Params of `peer.send`. */
 export interface PeerSendParams {
-  /** An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`. */
+  /** An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`. */
   endpoint_id: string;
   /** The message, in standard base64 with padding. `gossip.max_message_bytes` of both nodes limits its size. */
   payload_b64: string;

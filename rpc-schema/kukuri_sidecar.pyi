@@ -877,7 +877,7 @@ class PeerMessageEvent(EventHeader, total=False):
 class PeerSendParams(TypedDict, total=False):
     """Params of `peer.send`."""
     endpoint_id: Required[str]
-    """An endpoint id: 64 hex digits or RFC 4648 base32. The param may also be called `node_id`."""
+    """An endpoint id (64 hex digits or RFC 4648 base32), or a ticket or `<id>@host:port` that contains it. Pasted text is cleaned. The param may also be called `node_id`."""
     payload_b64: Required[str]
     """The message, in standard base64 with padding. `gossip.max_message_bytes` of both nodes limits its size."""
     message_id: str | None

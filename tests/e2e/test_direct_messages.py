@@ -105,8 +105,7 @@ async def test_only_admitted_peers_reach_the_host() -> None:
     async with nodes(2) as (host, visitor):
         await host.call("provider.register", name="door", kinds=["admission"])
         for verdict, expected in (({"error": "unknown"}, "refused"), ({}, "ok")):
-            await visitor.send("peer.connect", peer=host.address)
-            call = await visitor.send("peer.send", **to(host, message_id=expected))
+            call = await visitor.send("peer.send", **to(host, endpoint_id=host.address, message_id=expected))
             request = await host.wait("provider.request", endpoint_id=visitor.endpoint_id)
             await host.call("provider.respond", request_id=request["request_id"], **verdict)
             assert await outcome(visitor, call) == expected

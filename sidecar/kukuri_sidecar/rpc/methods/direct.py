@@ -11,7 +11,7 @@ from kukuri_sidecar.common_types import MAX_TIMEOUT_MS, EndpointIdText, Params, 
 from kukuri_sidecar.errors import Cancelled, MessageTooLarge, NotDelivered, UnsupportedByPeer
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.peers import peer_connect
-from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_endpoint_id
+from kukuri_sidecar.rpc.methods.values import MS_PER_S, invalid, read_endpoint_id, read_peer
 from kukuri_sidecar.rpc.registry import rpc
 
 DirectId = Annotated[str, Meta(min_length=1, max_length=36)]
@@ -69,8 +69,10 @@ async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
         if text and not "!" <= min(text) <= max(text) <= "~":
             raise invalid(path, "use printable ASCII without spaces")
     peer, timeout_s = read_endpoint_id(params.endpoint_id), params.timeout_ms / MS_PER_S
-    messenger = call.server.node.direct.messenger
-    message = messenger.send(peer, params.payload_b64, timeout_s, params.message_id, params.after)
+    node = call.server.node
+    if node.peers.connection(peer) is None:  # The param may be a ticket, whose addresses the dial needs.
+        node.peers.learn(read_peer(params.endpoint_id), "ticket")
+    message = node.direct.messenger.send(peer, params.payload_b64, timeout_s, params.message_id, params.after)
     try:
         await message.done.wait()
     except asyncio.CancelledError:  # If the message is already on its way, the error becomes OutcomeUnknown.
