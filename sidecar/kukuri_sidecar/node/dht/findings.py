@@ -18,7 +18,7 @@ Finding: TypeAlias = Find | LookupFinished
 
 
 class Findings:
-    """An async iterator over the results of several DHT lookups; ``lookups`` is their number.
+    """An async iterator that merges the results of a fixed number of DHT lookups.
 
     Queued results are yielded in arrival order, ahead of any queued LookupFinished. A LookupFinished is never
     dropped, and iteration ends after the last of them.

@@ -45,7 +45,7 @@ RequestId = str | int | None
 # Timeout for withdrawing our record when a discovery source is disabled. All traffic to a disabled source
 # must stop within one second.
 WITHDRAW_TIMEOUT_S = 0.8
-# A failed source (network down, port in use) is restarted with a backoff between these two delays.
+# A failed discovery source (network down, port in use) is restarted with a backoff between these two delays.
 RESTART_MIN_S = 1.0
 RESTART_MAX_S = 60.0
 
@@ -53,7 +53,7 @@ _log = logging.getLogger(__name__)
 
 
 class Recipe(Protocol):
-    """A ``functools.partial`` that creates a provider.
+    """A ``functools.partial`` that creates a discovery provider.
 
     A provider is restarted when its recipe's arguments change. Do not pass a lambda as an argument: new
     lambdas never compare equal, so every configuration change would cause a restart.
@@ -75,7 +75,7 @@ class Source(Struct, frozen=True):
     publishing: Publishing | None = None
 
     def is_made_like(self, other: Source) -> bool:
-        """Return whether both sources have the same factory and arguments, so a provider can be reused."""
+        """Return whether both discovery sources are built by the same factory with the same arguments."""
         ours, theirs = self.make, other.make
         return (ours.func, ours.args, ours.keywords) == (theirs.func, theirs.args, theirs.keywords)
 
@@ -86,13 +86,14 @@ class _Running:
     provider: DiscoveryProvider
     publisher: RecordPublisher | None
     unwanted: anyio.Event = field(default_factory=anyio.Event)
-    # True if a new provider with the same name replaces this one. We then leave our record published.
+    # True if a new discovery source with the same name replaces this one. We then leave our address record
+    # published.
     has_successor: bool = False
 
 
 @dataclass(slots=True)
 class Resolved:
-    """Merged result of all sources; each address lists the sources that reported it."""
+    """The merged result of an address lookup. Each address lists the discovery sources that reported it."""
 
     addresses: dict[SocketAddr, list[str]] = field(default_factory=dict)
     relay_urls: dict[str, None] = field(default_factory=dict)
@@ -113,7 +114,7 @@ class Discovery:
         self._instants = instants
         self._running: list[_Running] = []
         self._tasks: TaskGroup | None = None
-        # The query statistics are kept here, so that they survive the replacement of a provider.
+        # Query statistics are kept here, so that they survive when a discovery source is recreated.
         self.tallies = {source: Tally() for source in ("dns", "pkarr", "local")}
         # Key: a discovery source's name. Value: the times that its lookups took to yield a first result.
         self.latencies: dict[str, Latencies] = {}
@@ -153,11 +154,11 @@ class Discovery:
 
     @property
     def can_find(self) -> bool:
-        """Return whether any source is configured."""
+        """Return whether any discovery source is configured."""
         return bool(self._running)
 
     def provider(self, name: str) -> DiscoveryProvider | None:
-        """Return the running provider of this name."""
+        """Return the running discovery provider with this name, or None."""
         return next((one.provider for one in self._running if one.provider.name == name), None)
 
     def disclosed(self) -> tuple[list[SinkDisclosure], list[str]]:
@@ -281,14 +282,14 @@ class Discovery:
             life.cancel_scope.cancel()
 
     async def _keep_alive(self, provider: RunnableProvider, name: str) -> None:
-        """Run the provider and restart it when it fails: its errors must not stop the node."""
+        """Run a discovery provider and restart it on failure. Its errors must not stop the node."""
         failures = 0
         while True:
             try:
                 await provider.run()
             except (SidecarError, OSError) as exc:
                 _log.warning("discovery by %s failed and will be tried again: %s", name, exc)
-            except Exception:  # a provider's bug must not stop the node
+            except Exception:  # A bug in a discovery provider must not stop the node.
                 _log.exception("discovery provider %s failed", name)
             failures += 1
             await anyio.sleep(backoff(failures, self._rng, least_s=RESTART_MIN_S, most_s=RESTART_MAX_S))

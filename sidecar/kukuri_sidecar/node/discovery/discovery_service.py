@@ -32,7 +32,7 @@ class _OwnEndpoint(Protocol):
 
 
 class DiscoveryService(Discovery, Service):
-    """A ``Discovery`` that updates its sources when the configuration or the registered providers change."""
+    """Runs address discovery and keeps it in sync with the configuration and the custom backends."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Replay protection: remembers the newest record of each endpoint and rejects older ones."""
+"""Replay protection: remembers the newest address record of each endpoint and rejects older ones."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_REMEMBERED = 1_000
-# We do not remember a timestamp that is more than this far in the future, although we accept its record. Such
-# a timestamp would make correctly dated records look stale.
+# We accept an address record dated more than this far in the future, but we do not remember its timestamp.
+# Otherwise correctly dated records would look stale.
 MAX_AHEAD_US = 600_000_000
-# A record may lag this far behind the newest record from another source. Some lag is normal: endpoints update
-# pkarr relays every five minutes, but the DHT only hourly. DHT nodes keep a record for two hours.
+# An address record may lag this far behind the newest record from another source. Some lag is normal:
+# endpoints update pkarr relays every five minutes, but the DHT only hourly. DHT nodes keep a record for two
+# hours.
 MAX_LAG_US = 7_200_000_000
 
 
@@ -33,7 +34,7 @@ class Freshness:
             self.admit(endpoint_id, timestamp_us, "")
 
     def admit(self, endpoint_id: EndpointId, timestamp_us: int, source: str) -> bool:
-        """Return whether to accept a record, and remember its timestamp.
+        """Return whether to accept an address record, and remember its timestamp.
 
         A record is rejected if the same source has already returned a newer one. It is also rejected if it
         lags more than ``MAX_LAG_US`` behind any other source.

@@ -94,7 +94,7 @@ class LocalNetwork:
         )
 
     async def run(self) -> None:
-        """Listen, query and answer until cancelled, then withdraw our record."""
+        """Send and answer mDNS queries until cancelled, then withdraw our mDNS record."""
         try:
             async with anyio.create_task_group() as tasks:
                 await tasks.start(self._multicast.run)
@@ -168,14 +168,14 @@ class LocalNetwork:
         """Return the usage of the record cache and multicast limits, as name -> (used, limit)."""
         return self._core.cache.fill() | self._multicast.fill()
 
-    # --- notifications ---------------------------------------------------------------------------------
+    # --- events that trigger a new mDNS announcement ---------------------------------------------------
 
     def topics_changed(self) -> None:
-        """Announce a new record soon, because our topics have changed."""
+        """Announce a new mDNS record soon, because our topics have changed."""
         self._timer_queue.set(("tags", self), anyio.current_time() + SETTLE_S, lambda _: self._say())
 
     def introduce(self) -> None:
-        """Announce our record at once, because a new endpoint shares a topic with us."""
+        """Announce our mDNS record at once, because a new endpoint shares a topic with us."""
         self._feed(Introduce())
 
     def network_changed(self) -> None:

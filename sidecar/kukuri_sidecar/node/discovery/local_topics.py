@@ -9,16 +9,16 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Announcer(Protocol):
-    """Announces our record on the local network."""
+    """Announces our mDNS record on the local network."""
 
     def topics_changed(self) -> None:
         """Announce our mDNS record again, because our set of topics has changed."""
 
     def introduce(self) -> None:
-        """Announce our record soon, so that an endpoint that has just appeared learns about us."""
+        """Announce our mDNS record soon, so that an endpoint that has just appeared learns about us."""
 
     def network_changed(self) -> None:
-        """Announce the record again after a network change."""
+        """Announce our mDNS record again after a network change."""
 
 
 class LocalTopics(Protocol):

@@ -14,11 +14,11 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.endpoint_info import EndpointData
 from kukuri_sidecar.wire.ids import EndpointId
 
-# At most this many addresses are accepted per endpoint from one source, so that a forged record cannot crowd
-# out real addresses.
+# At most this many addresses are accepted per endpoint from one discovery source, so that a forged record
+# cannot crowd out real addresses.
 MAX_ADDRESSES = 8
-# At most this many relay URLs are accepted per endpoint from one source, so that a forged record cannot crowd
-# out real relays.
+# At most this many relay URLs are accepted per endpoint from one discovery source, so that a forged record
+# cannot crowd out real relays.
 MAX_RELAYS = 2
 
 Policy = Literal["auto", "none", "relay", "direct", "all"]
@@ -43,20 +43,20 @@ class Discovered:
 
 @dataclass(frozen=True, slots=True)
 class Disclosure:
-    """Describes what a provider reveals about us and to whom. ``privacy.describe`` shows it to users."""
+    """Describes what a discovery provider reveals about us and to whom, for the privacy report."""
 
     observable: str | None
     """A sentence that tells the user which third parties see our lookups, and what they learn."""
     visible_to: str = "anyone"
-    """Who can read the record that we publish through this provider."""
+    """Who can read the address record that we publish through this discovery provider."""
     kept_s: float | None = None
-    """Seconds for which our record stays stored after we last published it, or None if unknown."""
+    """Seconds for which our address record stays stored after we last published it, or None if unknown."""
     said: EndpointData | None = None
-    """The actual contents of our signed record. None means the same data that ``publish`` received."""
+    """The addresses and relays in our published record. If None, assume what ``publish`` was given."""
 
 
 class DiscoveryProvider(Protocol):
-    """Looks up endpoint addresses. All providers are queried in parallel and fail independently.
+    """Looks up endpoint addresses. All discovery providers are queried in parallel and fail independently.
 
     The constructor must not open sockets. A provider that needs sockets or tasks also implements
     ``RunnableProvider``. A provider that can store our record also implements ``Sink``.
@@ -98,15 +98,15 @@ class Disclosing(Protocol):
     """
 
     def disclosure(self) -> Disclosure:
-        """Return what this provider currently reveals about us, and to whom."""
+        """Return what this discovery provider currently reveals about us, and to whom."""
 
 
 @runtime_checkable
 class RunnableProvider(Protocol):
-    """A provider with its own sockets or tasks."""
+    """A discovery provider that has its own sockets or background tasks."""
 
     async def run(self) -> None:
-        """Run the provider's background work until cancelled. After a failure, it is restarted with backoff.
+        """Run the discovery provider's background work until cancelled. Failures are retried with backoff.
 
         ``resolve`` and ``publish`` may be called before ``run``. After a configuration change, a replacement
         provider may start before this provider has stopped.
@@ -114,7 +114,7 @@ class RunnableProvider(Protocol):
 
 
 def disclosure_of(provider: DiscoveryProvider | Sink) -> Disclosure:
-    """Return the provider's privacy disclosure, or a worst-case default if it has none."""
+    """Return the discovery provider's privacy disclosure, or a worst-case default if it has none."""
     if isinstance(provider, Disclosing):
         return provider.disclosure()
     return Disclosure(f"whoever answers by {provider.name} sees our IP address and whom we look for")

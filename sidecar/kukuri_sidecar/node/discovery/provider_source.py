@@ -1,4 +1,4 @@
-"""Combines the application's and the plugins' providers into one discovery source, named "provider"."""
+"""Presents all custom discovery backends (from the application or plugins) as one source, "provider"."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ _log = logging.getLogger(__name__)
 
 
 class ProviderSource:
-    """Queries all providers in parallel. Results are trusted, so even private addresses are accepted."""
+    """Queries all custom discovery providers in parallel. We trust them, so private addresses are kept."""
 
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
-        """Create the source. ``keepers`` names the providers that we publish our addresses to.
+        """``keepers`` names the custom discovery providers to which we publish our addresses.
 
-        ``Discovery`` recreates a source when its constructor arguments change. Passing the names here makes a
-        change of providers trigger that.
+        ``Discovery`` recreates a source when its constructor arguments change. The names are an argument so
+        that this source is recreated whenever they change.
         """
         self._registry = registry
         self._own_id = own_id
@@ -42,7 +42,10 @@ class ProviderSource:
         return NAME
 
     def disclosure(self) -> Disclosure:
-        """List the providers for the privacy report. We cannot know who they share our data with."""
+        """List the custom discovery providers for the privacy report.
+
+        We cannot know who they share our data with.
+        """
         asked = ", ".join(self._registry.names("resolve"))
         return Disclosure(
             observable=f"these providers hear whom we look for: {asked}" if asked else None,
@@ -50,11 +53,12 @@ class ProviderSource:
         )
 
     async def resolve(self, endpoint_id: EndpointId) -> AsyncIterator[Discovered]:
-        """Query all providers. Whenever one returns addresses, yield the merged results so far.
+        """Query all custom discovery providers, and yield the merged addresses after each new result.
 
         If nothing is found and a provider failed, the first error is raised.
         """
-        # Key: a provider's name. Value: its addresses or relay URLs, in a dict that serves as an ordered set.
+        # Key: a discovery provider's name. Value: its addresses or relay URLs, in a dict that serves as an
+        # ordered set.
         addresses: dict[str, dict[SocketAddr, None]] = {}
         relays: dict[str, dict[str, None]] = {}
         failures: list[SidecarError] = []
@@ -77,9 +81,9 @@ class ProviderSource:
             raise failures[0]
 
     async def publish(self, data: EndpointData) -> int:
-        """Publish our addresses to the providers as an iroh ticket. Return how many providers stored it.
+        """Send our addresses to the custom discovery providers; return how many stored them.
 
-        Raises an error if no provider stored the ticket.
+        The addresses are encoded as an iroh ticket. Raises an error if no provider stored them.
         """
         stored = 0
         failures: list[SidecarError] = []

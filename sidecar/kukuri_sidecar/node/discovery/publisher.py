@@ -163,7 +163,7 @@ class RecordPublisher:
         self.changed()
 
     def forgotten(self) -> None:
-        """Republish our record, because the destination was replaced or has lost the record."""
+        """Republish our address record, because the destination was replaced or has lost the record."""
         self._published, self._may_be_stored = EndpointData(), False
         self.changed()
 

@@ -20,10 +20,10 @@ _log = logging.getLogger(__name__)
 
 
 class Race:
-    """One address lookup, run by several providers in parallel. Its attributes can be read while it runs.
+    """Runs one address lookup on several discovery providers in parallel.
 
     ``latency_s`` holds the seconds until each provider's first usable result. ``errors`` holds the error kind
-    of each provider that finished without a result.
+    of each provider that finished without a result. Both can be read during the lookup.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class Race:
     async def run(
         self, found: Callable[[Discovered], None], *, timeout_s: float, until_first: bool = False
     ) -> None:
-        """Query all providers and call ``found`` with each result.
+        """Query all discovery providers and call ``found`` with each result.
 
         On timeout, each unfinished provider that has no result gets the error ``dial_timeout``. With
         ``until_first``, the first result cancels the other providers, and they get no error.
@@ -80,7 +80,7 @@ class Race:
         except SidecarError as exc:
             if name not in self.latency_s:
                 self.errors[name] = exc.kind
-        except Exception:  # one provider's bug must not stop the others
+        except Exception:  # A bug in one discovery provider must not stop the others.
             _log.exception("discovery provider %s failed", name)
             self.errors[name] = InternalError.kind
         else:

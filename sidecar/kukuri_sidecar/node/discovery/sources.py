@@ -31,7 +31,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 # We republish our mDNS record hourly, just to send the application a status event. Peers do not depend on
 # this, because they can query for the record at any time.
 LOCAL_INTERVAL_S = 3600.0
-# We republish our addresses to custom providers at this interval, in case they expire old records.
+# We republish our addresses to custom discovery providers at this interval, in case they expire old records.
 PROVIDER_INTERVAL_S = 3600.0
 
 

@@ -33,7 +33,7 @@ class HistoryDatabase:
         # A copy of the rows on disk, so that a save writes only changes. It is None after a failed write,
         # which forces a full rewrite.
         self._saved: dict[bytes, bytes] | None = {}
-        self._is_damaged = False  # While this is True, the file must be renamed before the next write.
+        self._is_damaged = False  # True if the file is corrupt and must be renamed before the next write.
         self.warning: str | None = None
 
     def load(self) -> dict[bytes, bytes]:
@@ -44,7 +44,8 @@ class HistoryDatabase:
             with self._transaction() as database:
                 check_pages(database)
                 rows = dict(_checked(row) for row in database.execute(_SELECT))
-        except (sqlite3.Error, OSError, StorageError, ValueError) as exc:  # ValueError: a name is not UTF-8
+        except (sqlite3.Error, OSError, StorageError, ValueError) as exc:
+            # sqlite3 raises ValueError if a damaged file contains a name that is not valid UTF-8.
             rows = self._salvage()
             self._set_aside(exc, rows)
             self.save(rows)

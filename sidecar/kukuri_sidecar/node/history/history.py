@@ -56,7 +56,7 @@ class History(Service):
 
     @property
     def warnings(self) -> list[str]:
-        """A sentence for each open history whose file was damaged."""
+        """One warning message for each topic whose history file was found to be damaged."""
         return [database.warning for database in self._databases.values() if database.warning]
 
     def adopt(self, predecessor: History) -> None:
@@ -64,7 +64,7 @@ class History(Service):
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Load the histories of the remembered topics, then save changes until cancelled."""
+        """Load the histories of the topics saved by the previous run, then save changes until cancelled."""
         for topic in self._remembered:
             if topic.history and topic.mode is Mode.SIGNED:
                 self._attach(topic.id, *await anyio.to_thread.run_sync(self._load, topic.id, topic.history))

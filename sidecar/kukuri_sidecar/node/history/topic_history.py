@@ -1,4 +1,4 @@
-"""Driver of one topic's history: connects its state machine with the links, the timers and the host."""
+"""Connects one topic's history state machine to the peer connections, the timers and the application."""
 
 from __future__ import annotations
 

@@ -14,17 +14,20 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.relay_url import distinct_relays
 
 MAX_PEERS = 1024  # The address book holds this many peers, which is also how many are saved to disk.
-# One source may supply at most this many addresses per peer, so a lying source cannot crowd out the others.
+# Each address source (DHT, gossip, ...) may supply this many addresses per peer, so a lying source cannot
+# crowd out the others.
 MAX_ADDRESSES_PER_ORIGIN = 8
 MAX_ORIGINS = 10  # We store at most this many address sources per peer. ``peer.list`` cannot report more.
-# One source may supply at most this many relays per peer, so a lying source cannot crowd out the others.
+# Each address source (DHT, gossip, ...) may supply this many relays per peer, so a lying source cannot crowd
+# out the others.
 MAX_RELAYS_PER_ORIGIN = 2
-# These sources mean that the application supplied the address. Such peers are evicted last.
+# Addresses with these origins were supplied by the application. Their peers are evicted last.
 HOST_ORIGINS = ("bootstrap", "ticket")
 # Soft limit on untrusted peers, which we know only from third parties or inbound connections. Above this
 # limit, a full address book evicts untrusted peers first.
 MAX_STRANGERS = 256
-UNDISCOVERED = (*HOST_ORIGINS, "inbound")  # The statistic of discovered peers ignores these address sources.
+# A peer known only from these address sources does not count towards the ``peers_discovered`` metric.
+UNDISCOVERED = (*HOST_ORIGINS, "inbound")
 
 
 @dataclass

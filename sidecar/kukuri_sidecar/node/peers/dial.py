@@ -22,12 +22,13 @@ from kukuri_sidecar.wire.ids import EndpointId
 HEAD_START_S = 0.25  # Known addresses get this long to answer before we search for more.
 # If a known address responds, its handshake gets this long to finish before we look up more addresses.
 HANDSHAKE_S = 1.0
-# A dial tries at most this many addresses. Each source supplies up to 8, so three lying sources cannot crowd
-# out an honest fourth.
+# A dial tries at most this many addresses. Each discovery source supplies up to 8, so three lying sources
+# cannot crowd out an honest fourth.
 MAX_PLACES = 32
 # The preferred kind of path (direct or relay) gets this head start over the other kind.
 RELAY_PATIENCE_S = 0.25
-# An address can join a running dial late. If it had less than this long before the timeout, we retry it.
+# Addresses can be added to a running dial. We retry an address if the dial timed out less than this long
+# after it was added.
 FAIR_CHANCE_S = 2.0
 
 Search = Callable[[], Awaitable[dict[str, str]]]

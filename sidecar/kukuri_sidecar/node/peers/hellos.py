@@ -27,8 +27,8 @@ from kukuri_sidecar.wire.hello_message import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 
-# We send a hello request up to this many times, because datagrams can be lost. We then give up, because older
-# sidecars never respond.
+# We request a peer's clock time and process id up to this many times, because datagrams can be lost. We then
+# give up, because older sidecars never respond.
 ATTEMPTS = 3
 RETRY_S = 1.0
 # We ignore responses that take longer than this. Our estimate of the peer's clock can be off by half the
@@ -134,7 +134,7 @@ class Hellos:
             self.refresh(peer)
 
     def is_waiting(self, patience_s: float) -> bool:
-        """Return whether any hello request still awaits a final response.
+        """Return whether any request for a peer's clock time still awaits a final response.
 
         Requests older than ``patience_s`` are ignored.
         """

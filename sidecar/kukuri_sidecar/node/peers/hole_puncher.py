@@ -26,7 +26,8 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Requests carry the number of their hole punching attempt. Requests outside any attempt carry this number.
+# Hole punching requests carry an attempt number. This reserved value marks a request that belongs to no
+# attempt, such as a query for our public address.
 NUDGE = 0
 # To learn our public address, we query up to this many peers at once and keep up to this many responses.
 MAX_MIRRORS = 3

@@ -533,7 +533,7 @@ class PeerPool(Service):
         self._tell_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Pass a received QUIC datagram to the hole punching and hello protocols."""
+        """Pass a received QUIC datagram to the hole punching protocol and the clock exchange (``hellos``)."""
         self._punches.noted(connection, data)
         self.hellos.noted(connection, data)
 

@@ -17,24 +17,26 @@ from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# The limit on providers is low, because each request fans out to every provider that supports it.
+# We allow only a few custom discovery providers, because each request goes to every provider that supports
+# it.
 MAX_PROVIDERS = 8
-# Maximum number of pending requests over all providers. It leaves room for 64 topics and 8 dials that query
-# providers at the same time.
+# Maximum number of pending requests over all custom discovery providers. It leaves room for 64 topics and 8
+# dials that query providers at the same time.
 MAX_QUESTIONS = 256
-# A provider's response may list at most this many peers. ``topic.join`` has the same limit on bootstrap
-# peers.
+# A discovery provider's response may list at most this many peers. ``topic.join`` has the same limit on
+# bootstrap peers.
 MAX_ITEMS = 64
-MAX_ANSWERS = 64  # A provider may send at most this many partial responses to one request.
-# Requests to a provider time out after this long. The ``discovery.resolve`` RPC has the same default timeout.
+MAX_ANSWERS = 64  # A discovery provider may send at most this many partial responses to one request.
+# Requests to a custom discovery provider time out after this long. The ``discovery.resolve`` RPC has the same
+# default timeout.
 PATIENCE_S = 10.0
 
 Ask = Callable[[ProviderRequestEvent], bool]
-"""Sends a request to a provider without blocking; returns False if the provider is not listening."""
+"""Sends a request to a discovery provider without blocking; returns False if nobody is listening."""
 
 
 class ProviderAnswer(Struct, frozen=True):
-    """A provider's response to a request: peers or an error. ``is_last`` marks the final response."""
+    """A discovery provider's response: peers or an error. ``is_last`` marks the final response."""
 
     provider: str
     items: tuple[PeerHint, ...] = ()
@@ -49,9 +51,9 @@ class _Provider(Struct, frozen=True):
 
 @dataclass(slots=True)
 class _Round:
-    """Collects the responses to one request that was sent to several providers."""
+    """Collects the responses to one request that was sent to several discovery providers."""
 
-    # Responses that were not read yet. MAX_ANSWERS limits how many each provider can add.
+    # Responses that were not read yet. MAX_ANSWERS limits how many each discovery provider can add.
     answers: deque[ProviderAnswer] = field(default_factory=deque)
     open: int = 0
     news: anyio.Event = field(default_factory=anyio.Event)
@@ -66,7 +68,7 @@ class _ProviderCall:
 
 
 class ProviderRegistry(Service):
-    """The registered providers and the pending requests to them. Use it only from the event loop.
+    """Tracks custom discovery providers and our pending requests to them. Use it only from the event loop.
 
     Whenever a provider is added, replaced or removed, the ``on_change`` signal fires and the ``next_change``
     event is set.
@@ -80,7 +82,7 @@ class ProviderRegistry(Service):
         self._last_id = 0
 
     def names(self, kind: ProviderKind) -> tuple[str, ...]:
-        """Return the names of the providers that handle requests of this ``kind``."""
+        """Return the names of the custom discovery providers that handle requests of this ``kind``."""
         return tuple(name for name, provider in self._providers.items() if kind in provider.kinds)
 
     def fill(self) -> dict[str, tuple[int, int]]:
@@ -95,7 +97,7 @@ class ProviderRegistry(Service):
     def register(
         self, name: str, kinds: Collection[ProviderKind], ask: Ask
     ) -> tuple[ProviderRequestEvent, ...] | None:
-        """Add a provider, replacing any provider of the same name.
+        """Add a custom discovery provider, replacing any provider of the same name.
 
         Returns None if the name is new. Otherwise returns the pending requests of the replaced provider,
         which the caller resends with ``repeat``. Raises LimitReached above ``MAX_PROVIDERS``.
@@ -117,13 +119,13 @@ class ProviderRegistry(Service):
         return tuple(owed) if is_successor else None
 
     def adopt(self, other: ProviderRegistry) -> None:
-        """Copy the providers and the request id counter from ``other``, but not its pending requests."""
+        """Copy the discovery providers and request id counter from ``other``, but not pending requests."""
         self._providers |= other._providers
         self._last_id = other._last_id
         self._has_changed()
 
     def repeat(self, owed: Iterable[ProviderRequestEvent]) -> None:
-        """Resend pending requests to a re-registered provider, with the same ids.
+        """Resend pending requests to a re-registered discovery provider, with the same ids.
 
         This may be called from an event loop callback, outside any task.
         """
@@ -133,7 +135,7 @@ class ProviderRegistry(Service):
                 self._end(call, _nobody(asked.provider))
 
     def unregister(self, name: str) -> bool:
-        """Remove a provider and fail its pending requests; return whether it was registered."""
+        """Remove a discovery provider and fail its pending requests; return whether it was registered."""
         if self._providers.pop(name, None) is None:
             return False
         for call in self._of(name):
@@ -149,7 +151,7 @@ class ProviderRegistry(Service):
         is_last: bool = True,
         failure: SidecarError | None = None,
     ) -> bool:
-        """Accept a provider's response; return False if the request is no longer pending.
+        """Accept a discovery provider's response; return False if the request is no longer pending.
 
         Raises InvalidParams if we never issued ``request_id``. Raises InvalidPeer, with the item's index, if
         an item does not match the request. Raises LimitReached after ``MAX_ANSWERS`` partial responses. In
@@ -190,7 +192,7 @@ class ProviderRegistry(Service):
         ticket: str | None = None,
         patience_s: float = PATIENCE_S,
     ) -> AsyncGenerator[ProviderAnswer, None]:
-        """Send a request to all providers of this ``kind``; yield their responses until all have finished.
+        """Send a request to every discovery provider that handles ``kind``, and yield all responses.
 
         Closing the iterator cancels the requests. A provider that exceeds ``patience_s`` counts as failed.
         """

@@ -19,7 +19,7 @@ from kukuri_sidecar.node.transport import Transport
 PUBLIC_DELAY_S = 0.25
 MEASURE_S = 1.0  # Once one relay's latency is measured, wait this long for the other relays before choosing.
 # Wait this long before giving up on the home relay, so that a relay restart does not change our published
-# records.
+# address records.
 PATIENCE_S = 3.0
 
 

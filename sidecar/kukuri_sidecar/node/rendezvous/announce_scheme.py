@@ -1,10 +1,10 @@
-"""Rendezvous scheme ``announce``: members announce themselves in the DHT under the topic's infohash.
+"""Finds topic members by announcing our address in the DHT under the topic's infohash (scheme ``announce``).
 
-This is an announce_peer of BEP 5. It is sent from the QUIC socket, so the DHT returns a dialable QUIC
-address. Anyone may announce any address, so a candidate counts only after the handshake.
+We send a BEP 5 announce_peer from the QUIC socket, so the DHT stores a dialable QUIC address. Anyone can
+announce any address, so we trust a result only after the QUIC handshake.
 
-A newcomer runs full lookups. After that it polls: it sends one query to one of the nodes closest to the
-infohash. Every member announces to all of these nodes, so one answer is enough.
+Right after joining, we run full DHT lookups. Later, each poll queries just one of the nodes closest to the
+infohash. That is enough, because every topic member announces to all of these nodes.
 """
 
 from __future__ import annotations
@@ -42,16 +42,18 @@ ANNOUNCE_INTERVAL_S = 25 * 60.0
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
 # Pause between DHT polls while we have no neighbour, so that we dial a newcomer within 10 s.
 EAGER_INTERVAL_S = 8.0
-# A member with a relay polls less often after this long alone, because newcomers can dial it via the relay.
+# If we have a relay, we poll the DHT less often after this long without a neighbour. New topic members can
+# still dial us through the relay.
 EAGER_FOR_S = 300.0
-# Normal pause between DHT polls. We must dial a newcomer within the 30 s for which its NAT stays open to us.
+# Normal pause between DHT polls. When a new topic member dials us, we must dial back before its NAT mapping
+# expires (30 s).
 QUIET_INTERVAL_S = 25.0
 # Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. Polling continues so that a
 # partitioned swarm heals within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
-# An announce goes to the 8 closest DHT nodes. We poll only the closest few, because other members may
-# disagree with us about the rest.
+# An announce goes to the 8 closest DHT nodes. We poll only the closest few, because other topic members may
+# not have announced to the more distant ones.
 POLLED_NODES = 4
 JITTER = 0.2
 
@@ -103,7 +105,8 @@ class AnnounceScheme:
                 forwarded, self._renew_at = self._forwarded(), {}
             keys = self._keys()
             self._renew_at = {key: self._renew_at.get(key, -inf) for key in keys}
-            # Members announce under every valid infohash, so it is enough to poll the current epoch's.
+            # The topic's infohash rotates. Topic members announce under all infohashes that are valid now, so
+            # polling the current one is enough.
             current = keys[0]
             wanted = [key for key in keys if is_newcomer or self._is_due(key)]
             if current not in wanted:
@@ -154,7 +157,7 @@ class AnnounceScheme:
         return found
 
     async def _look_up(self, keys: list[Target], current: Target) -> AsyncGenerator[SocketAddr, None]:
-        """Look up the infohashes ``keys`` concurrently, renew due announces, and yield the peers found.
+        """Look up the given infohashes concurrently, renew due announces, and yield the peers found.
 
         The lookup of ``current`` also selects the DHT nodes that we poll from now on.
         """

@@ -31,7 +31,7 @@ Candidate: TypeAlias = SocketAddr | EndpointId
 
 # Maximum number of tried candidates remembered per topic; a DHT answer may hold hundreds of fake addresses.
 MAX_REMEMBERED = 512
-# A tried candidate is forgotten after this time, so that it can be tried again.
+# We wait this long before contacting the same possible topic member again.
 ASK_AGAIN_S = 300.0
 # At most this many ports of one public IP are dialled within ASK_AGAIN_S. Otherwise an attacker could make us
 # flood a victim by announcing many ports at the victim's IP.
@@ -45,7 +45,7 @@ FIRST_REDIALS = 3
 # when the DHT returns the address again.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
-# One IP address may be redialled this many times per ASK_AGAIN_S, whatever the port (a token bucket).
+# We redial one IP address at most this many times every ASK_AGAIN_S seconds, counting all its ports together.
 REDIALS_PER_HOST = 6
 
 
@@ -198,7 +198,8 @@ class CandidateDialer:
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
-            # A symmetric NAT uses new ports for every announce, so a new port rarely means a new member.
+            # A symmetric NAT uses new ports for every announce, so a new port rarely means a new topic
+            # member.
             is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
             self._silent[address] = timeouts + 1, anyio.current_time()
             self._unanswered(is_new and not timeouts)

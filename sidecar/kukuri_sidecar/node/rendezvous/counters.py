@@ -9,11 +9,13 @@ from dataclasses import dataclass
 class RendezvousCounters:
     """Rendezvous totals since the node started."""
 
-    # Number of DHT lookups and provider requests; a request sent to all providers counts once.
+    # Number of searches for topic members. Each DHT lookup counts once, and so does each poll of the custom
+    # discovery providers.
     lookups: int = 0
     # Number of discovered addresses and endpoint ids that were tried.
     candidates: int = 0
-    # Number of peers passed to a topic, after a successful dial or because their endpoint id was found.
+    # Number of possible topic members that we found, either by dialling an address or by learning an endpoint
+    # id.
     meetings: int = 0
-    # Number of times that the DHT or a provider accepted our address or record.
+    # Number of times that the DHT or a custom discovery provider accepted our announcement for a topic.
     announces: int = 0

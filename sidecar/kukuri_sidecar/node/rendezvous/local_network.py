@@ -96,7 +96,7 @@ class LocalNetworkRendezvous:
         """Forget an endpoint that has disappeared from mDNS, without closing connections to it."""
         self._here.pop(endpoint_id, None)
 
-    # --- internal --------------------------------------------------------------------------------------
+    # --- matching discovered endpoints to topics, and probing plain iroh nodes -------------------------
 
     def _match(self, endpoint_id: EndpointId, searches: list[TopicSearch]) -> bool:
         """Report the endpoint as a member of each topic that it advertises; return whether any matched."""

@@ -14,20 +14,21 @@ from kukuri_sidecar.node.rendezvous.counters import RendezvousCounters
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# The first requests after joining a topic use these short pauses, to find peers that join just after us.
+# Right after joining a topic, we poll the discovery providers at these short intervals. This quickly finds
+# peers that join just after us.
 FIRST_PAUSES_S = (1.0, 2.0, 4.0)
-# Pause between provider requests while the topic has fewer than CALM_NEIGHBORS neighbours.
+# We poll the discovery providers at this interval while the topic has fewer than CALM_NEIGHBORS neighbours.
 EAGER_INTERVAL_S = 10.0
-# Pause between provider requests once the topic has CALM_NEIGHBORS neighbours. Requests continue so that a
-# partitioned swarm heals.
+# We poll the discovery providers at this interval once the topic has CALM_NEIGHBORS neighbours. Polling
+# continues so that a partitioned swarm heals.
 CALM_INTERVAL_S = 60.0
 CALM_NEIGHBORS = 3
-# Pauses are randomised so that nodes do not all query a provider's server at the same time.
+# Pauses are randomised so that nodes do not all query a discovery provider's server at the same time.
 JITTER = 0.2
 
 
 class ProviderScheme:
-    """Polls the discovery providers for a topic's members, sending our ticket so that others can find us."""
+    """Polls custom discovery providers for a topic's members, and gives them our own addresses."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class ProviderScheme:
         self._counters = counters
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Poll the providers; add each returned member's addresses to the address book and yield its id."""
+        """Poll the discovery providers for topic members. Store each member's addresses and yield its id."""
         first_pauses = iter(FIRST_PAUSES_S)
         own_id = self._peers.own_id
         while True:

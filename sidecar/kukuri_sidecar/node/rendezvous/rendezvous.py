@@ -40,7 +40,7 @@ OBSERVABLE: dict[Scheme, str] = {
 
 
 class Rendezvous(Service):
-    """Runs a member search for each topic, using the DHT (if enabled), providers and the local network."""
+    """Searches for topic members through the DHT (if enabled), custom discovery providers and mDNS."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class Rendezvous(Service):
         self._wanted: dict[TopicId, TopicSearch] = {}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Run the member searches until cancelled, including those requested before this call."""
+        """Run the searches for topic members until cancelled, including those requested before this call."""
         async with anyio.create_task_group() as tasks:
             self._tasks = tasks
             for search in self._wanted.values():

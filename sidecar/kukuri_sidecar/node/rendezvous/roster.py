@@ -38,9 +38,11 @@ RETRY_MIN_S = 1.0
 # Pauses between reads of the topic's member list while we have no neighbour. An existing member may need 45 s
 # to notice us and add its id, so the reads must span more than that.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-# If we stay without a neighbour and dials keep timing out, we reread the member list at this interval.
+# If we stay without a neighbour and dials keep timing out, we reread the topic's member list at this
+# interval.
 STILL_SILENT_S = 300.0
-# Roster reads are rate-limited, because anyone can trigger a read by announcing a dead address.
+# Reads of the topic's member list are rate-limited, because anyone can trigger a read by announcing a dead
+# address.
 READS_PER_S, READS_BURST = 1 / 120, 8
 
 
@@ -75,8 +77,12 @@ class Roster:
         self._news = anyio.Event()
 
     def unanswered(self, is_new: bool) -> None:
-        """Schedule a roster read after a dial timeout. ``is_new`` means that the peer may be a newcomer."""
-        # After losing a neighbour, check that the roster still lists us or one of our neighbours.
+        """Schedule a read of the topic's member list in the DHT, because a dial has timed out.
+
+        ``is_new`` is True if the unresponsive peer may have just joined the topic.
+        """
+        # After losing a neighbour, check that the topic's member list in the DHT still lists us or one of our
+        # neighbours.
         before, self._last_neighbors = self._last_neighbors, set(self._search.neighbors())
         if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
@@ -131,7 +137,10 @@ class Roster:
         return RENEW_S
 
     async def _read(self, keys: RosterKeys) -> tuple[int | None, list[EndpointId]]:
-        """Return the newest roster's (sequence number, members); (None, []) if no DHT node answered."""
+        """Read the topic's member list from the DHT and return (sequence number, member ids).
+
+        Returns (None, []) if no DHT node answered.
+        """
         self._counters.lookups += 1
         newest, answers = None, 0
         async with self._dht.lookup(lambda lookup: GetMutable(lookup, keys.owner.endpoint_id)) as findings:
@@ -148,7 +157,7 @@ class Roster:
         return newest.seq, []
 
     async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
-        """Write the roster with our id first, then ``others``; return whether any DHT node stored it."""
+        """Write the topic's member list (our id, then ``others``); return whether any DHT node stored it."""
         # Using the clock gives concurrent writers different sequence numbers, so all DHT nodes agree on which
         # write wins.
         seq = min(max(last_seq + 1, self._wall_ms()), MAX_SEQ)

@@ -17,7 +17,7 @@ class Plan:
     """How members of a topic find each other: by which schemes, and with which shared secret."""
 
     schemes: tuple[Scheme, ...]
-    # If set, only members that know this secret find each other.
+    # If set, only topic members that know this secret find each other.
     secret: bytes | None = field(default=None, repr=False)
 
 

@@ -1,4 +1,4 @@
-"""Rendezvous scheme ``tracker``: members store signed, encrypted records in the DHT.
+"""Rendezvous scheme ``tracker``: topic members store signed, encrypted records in the DHT.
 
 The records are stored under a DHT key, called the slot, that changes every minute. The scheme is compatible
 with the Rust crate distributed-topic-tracker 0.3, so sidecars and iroh nodes using that crate find each
@@ -48,8 +48,8 @@ from kukuri_sidecar.wire.tracker_record import (
     slot_at,
 )
 
-# The constants below follow distributed-topic-tracker's src/config.rs, unless marked as our choice.
-# We skip publishing our record if this many other members have already published in the current minute.
+# The constants below follow distributed-topic-tracker's src/config.rs, unless noted otherwise.
+# We skip publishing our record if this many other topic members have already published in the current minute.
 MAX_SLOT_RECORDS = 5
 GET_TIMEOUT_S = PUT_TIMEOUT_S = 10.0
 PUBLISH_INTERVAL_S, PUBLISH_JITTER_S = 10.0, 50.0
@@ -58,24 +58,25 @@ RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
 # Pause between DHT reads while the topic has no neighbour.
 POLL_INTERVAL_S = 1.5
-# After POLL_EAGERLY_S, DHT reads slow down to this interval (our choice). That is often enough, because a
-# record stays readable for 1-2 minutes.
+# After POLL_EAGERLY_S, DHT reads slow down to this interval. We miss no topic member, because its record
+# stays readable for 1-2 minutes. The Rust tracker crate does not slow down.
 LATER_POLL_INTERVAL_S = 8.0
-# The short POLL_INTERVAL_S applies for this long after the search starts (our choice).
+# We poll the DHT at the short POLL_INTERVAL_S for this long after we start searching for topic members. The
+# Rust tracker crate has no such limit.
 POLL_EAGERLY_S = 60.0
-# Maximum number of candidates tried after each DHT read.
+# After each DHT read, we try to join the topic through at most this many of the peers found.
 MAX_JOIN_PEERS = 4
 # Pause between join attempts. If one attempt succeeds, we may not need the others.
 JOIN_SETTLE_S = 0.1
-# We keep joining peers until the topic has this many neighbours, so that small isolated groups merge.
+# We keep sending gossip Joins until the topic has this many neighbours, so that small isolated groups merge.
 ENOUGH_NEIGHBORS = 4
-# A lookup collects at most this many records. Records are stored on 20 DHT nodes, and each node keeps only
-# one. This limit is our own.
+# A lookup collects at most this many records, because 20 DHT nodes store the key and each keeps one record.
+# This limit does not come from the Rust tracker crate.
 MAX_READ_RECORDS = 20
 
 
 class TrackerScheme:
-    """Publishes our tracker record for a topic in the DHT, and finds other members from their records."""
+    """Publishes our topic membership in the DHT, and finds other topic members from their DHT records."""
 
     def __init__(
         self,
@@ -102,7 +103,7 @@ class TrackerScheme:
         self._failures = 0  # Counts our consecutive DHT puts that no node stored.
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Read and publish tracker records until closed, yielding member ids to join. Ids may repeat."""
+        """Keep announcing ourselves in the DHT, and yield the topic members found there. Ids may repeat."""
         started = anyio.current_time()
         publish_at = -inf
         while True:
@@ -133,7 +134,7 @@ class TrackerScheme:
         )
 
     async def _read_all(self, slots: Sequence[Slot]) -> dict[Slot, dict[EndpointId, TrackerRecord]]:
-        """Read other members' records from the DHT; return them keyed by slot, then by publisher."""
+        """Read the topic members' records from the DHT; return {DHT key: {publisher: record}}."""
         found: dict[Slot, dict[EndpointId, TrackerRecord]] = {slot: {} for slot in slots}
         async with anyio.create_task_group() as tasks:
             for slot, records in found.items():
@@ -160,7 +161,7 @@ class TrackerScheme:
                             records.setdefault(record.publisher, record)
 
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
-        """Pick peers to join from the records.
+        """Pick the peers that get a gossip Join from the topic members' DHT records.
 
         A record names its publisher and the publisher's neighbours. We prefer publishers because they were
         online recently.
@@ -178,7 +179,10 @@ class TrackerScheme:
         return chosen + sample(self._rng, list(others), MAX_JOIN_PEERS - len(chosen))
 
     async def _publish(self, slot: Slot) -> bool:
-        """Put our record into the DHT; return whether any node now holds our record or another member's."""
+        """Write our topic membership record to the DHT.
+
+        Returns True if any DHT node stored it or already holds another topic member's record.
+        """
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")
         command = partial(_put, record_item(slot, seal_record(slot, record, randomness)))

@@ -24,7 +24,7 @@ class Bandwidth:
         self.configure(config)
 
     def configure(self, config: BandwidthConfig) -> None:
-        """Apply changed caps."""
+        """Apply the new upload and download caps."""
         self.is_adaptive = config.adaptive
         caps = (config.up_bytes_per_s, config.down_bytes_per_s)
         if caps != self._caps:

@@ -1,4 +1,7 @@
-"""Validates received messages and delivers them to the host. Signed topics keep each author's order."""
+"""Validates received messages and delivers them to the application.
+
+In signed topics, each author's messages are delivered in the order they were published.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # The key (topic, author, session) identifies one series of sequence numbers.
 _Author = tuple[str, str | None, int | None]
 
-INVALID_EVENT_EVERY = 100  # ``topic.invalid`` reports the first and every 100th invalid message
+# We emit a ``topic.invalid`` event for the first invalid message and then for every 100th.
+INVALID_EVENT_EVERY = 100
 
 
 class Deliveries:
@@ -80,7 +84,7 @@ class Deliveries:
             )
 
     def deliver(self, message: Delivered) -> None:
-        """Report a message to the host."""
+        """Deliver a received message to the application."""
         topic = self._topics.get(message.topic_id)
         if topic is None:
             return
@@ -118,7 +122,7 @@ class Deliveries:
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
         """Deliver a verified message that was fetched from a neighbour's history.
 
-        Messages that the host received live before it enabled history are skipped.
+        Messages that the application received live before it enabled history are skipped.
         """
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)

@@ -21,8 +21,8 @@ AUTHOR_PER_S = 50.0  # We accept this many messages per second from each author.
 AUTHOR_BURST = 200.0
 # We send bursts of half the size that receivers accept, because network delay can merge two bursts.
 OWN_BURST = 100.0
-# A signed message waits in the send queue for at most this long. Receivers accept it for another 30 s, which
-# allows for transit time and clock skew.
+# A signed message waits in the send queue for at most this long. That is 30 s less than the maximum age that
+# receivers accept, to allow for transit time and clock skew.
 MAX_WAIT_S = 90.0
 MAX_AUTHORS = 10_000  # Rate limits are tracked for this many authors; the least recently seen is evicted.
 
@@ -30,9 +30,10 @@ MAX_AUTHORS = 10_000  # Rate limits are tracked for this many authors; the least
 class Mode(StrEnum):
     """How a topic treats signed envelopes."""
 
-    RAW = "raw"  # publish and deliver bytes unchanged
-    AUTO = "auto"  # sign only repeated payloads; verify and unwrap signed messages
-    SIGNED = "signed"  # publish signed; deliver and forward only signed messages
+    RAW = "raw"  # Payloads are published and delivered unchanged.
+    # We sign a payload only if it repeats a recent one. Received signed messages are verified and unwrapped.
+    AUTO = "auto"
+    SIGNED = "signed"  # We sign every payload, and we deliver and forward only signed messages.
 
 
 class Flaw(StrEnum):
@@ -69,8 +70,8 @@ class Envelopes:
         self._secret = secret
         self._wall_ms = wall_ms
         first = rng.getrandbits(32)
-        # Neighbours-only messages use a second session id with its own sequence numbers. Otherwise members
-        # that never receive these messages would see gaps.
+        # Neighbours-only messages use a second session id with its own sequence numbers. Otherwise topic
+        # members that never receive these messages would see gaps.
         self._sessions = (first, first ^ 1)
         self._next_seq: dict[tuple[TopicId, int], int] = {}
         self._windows: ReplayWindows[tuple[TopicId, EndpointId, int]] = ReplayWindows()
@@ -84,7 +85,10 @@ class Envelopes:
         }
 
     def seal(self, topic_id: TopicId, payload: bytes, *, neighbors_only: bool = False) -> bytes:
-        """Return ``payload`` in a signed envelope, with the next sequence number of this topic and scope."""
+        """Wrap ``payload`` in a signed envelope that carries the topic's next sequence number.
+
+        Neighbours-only messages are numbered separately from broadcasts.
+        """
         session = self._sessions[neighbors_only]
         seq = self._next_seq.get((topic_id, session), 1)
         self._next_seq[topic_id, session] = seq + 1
@@ -94,7 +98,7 @@ class Envelopes:
         """Validate a received message and return its payload, or the reason for rejecting it.
 
         Cheap checks run first, and only valid envelopes enter the replay window. Mode ``auto`` also rejects
-        an invalid envelope, because the host could mistake its bytes for a signed message.
+        an invalid envelope, because the application could mistake its bytes for a signed message.
         """
         if mode is Mode.RAW:
             return OpenedEnvelope(content)

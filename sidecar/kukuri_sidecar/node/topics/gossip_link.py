@@ -173,7 +173,7 @@ class GossipLink:
         self._window_bytes: float = inf
         self._reading: int | None = None
 
-    # --- out -------------------------------------------------------------------------------------------
+    # --- queueing and sending frames -------------------------------------------------------------------
 
     def queue(
         self,
@@ -235,8 +235,8 @@ class GossipLink:
     def flush(self, now: float) -> None:
         """Write the queued frames, with one write per topic.
 
-        A stream's header and first frame share a write: a Rust node that waits for a header reads no other
-        stream.
+        A new stream's header is written together with its first frame. The header must not be delayed,
+        because a Rust iroh node reads no other stream while it waits for one.
         """
         window = self._window
         if now >= window.late_at:
@@ -303,7 +303,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Add the queued payloads that we published in this topic to the last write on its stream."""
+        """Add our own queued payloads for this topic to the final write before its stream ends."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
@@ -339,7 +339,7 @@ class GossipLink:
         elif self.slow_since is None:
             self.slow_since = now
 
-    # --- in --------------------------------------------------------------------------------------------
+    # --- receiving frames and handling QUIC events -----------------------------------------------------
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
         """Split ``data`` into frames and pass them on, or buffer them if the peer exceeds its rate."""

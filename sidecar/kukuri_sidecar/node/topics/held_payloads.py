@@ -66,7 +66,7 @@ class HeldPayloads:
         self._counters.delayed += 1
 
     def take(self, now: float) -> HeldPayload | None:
-        """Remove and return the next payload, or None; forwarded ones that are too old are dropped."""
+        """Pop the next payload to send, or return None. Expired forwarded payloads are dropped."""
         for queues in (self._own, self._passing):
             while queues:
                 payload = self._next(queues)

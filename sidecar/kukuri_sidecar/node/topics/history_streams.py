@@ -20,12 +20,14 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # The header of the history stream has this value in place of a topic id.
 HISTORY_STREAM = TopicId(b"kukuri-sidecar/history/1".ljust(32, b"\0"))
 HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 64
-FRAMES_PER_S = 100.0  # History uses at most a tenth of the frame rate that a peer accepts by default.
-BUSY_BYTES = 32 * 1024  # History pauses while a connection has this many unacknowledged bytes.
+# We send past messages at no more than a tenth of the frame rate that a peer accepts by default.
+FRAMES_PER_S = 100.0
+# We pause sending past messages while a connection has this many unacknowledged bytes.
+BUSY_BYTES = 32 * 1024
 
 
 class HistoryListener(Protocol):
-    """Receives what peers send about history. Called on the event loop."""
+    """Receives the history offers and frames that peers send. Its methods are called on the event loop."""
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Handle a peer's announcement that it can supply the topic's past messages."""

@@ -1,4 +1,4 @@
-"""What ``topic.list`` reports of a topic."""
+"""Builds the topic descriptions that the RPC method ``topic.list`` returns."""
 
 from __future__ import annotations
 

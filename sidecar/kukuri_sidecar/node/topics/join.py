@@ -1,6 +1,6 @@
-"""Schedule of join attempts: which candidates to ask, and when, until a topic has a neighbour.
+"""Schedules join attempts: decides which peers get a gossip Join, and when, until a topic has a neighbour.
 
-It only decides; ``topics.topics`` passes the decisions on to the gossip core.
+This module sends nothing itself. ``topics.topics`` passes its decisions to the gossip state machine.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ HURRY_BURST = 4.0
 
 
 class JoinSupervisor:
-    """Decides when to send a Join to which candidates, until a topic has a neighbour.
+    """Decides which candidate peers get a gossip Join, and when, until the topic has a neighbour.
 
-    ``state`` is what was observed: ``joined`` while a neighbour is up, ``joining`` during the first attempt,
-    otherwise ``isolated``. ``on_deadline`` must be called at ``deadline``. Times are monotonic seconds.
+    ``state`` is ``joined`` while we have a neighbour, ``joining`` during the first attempt, and ``isolated``
+    otherwise. Call ``on_deadline`` at ``deadline``. Times are monotonic seconds.
 
-    A scheduled attempt asks some candidates. It fails after 5 s, or earlier when all of them are unreachable;
-    a pause follows that doubles with each failure. New candidates are asked in addition and never change the
-    schedule, so a peer that invents candidates can neither delay the others nor make us ask faster.
+    Each attempt sends a Join to a few candidates. It fails after 5 s, or as soon as all of them prove
+    unreachable. Failed attempts are retried with exponential backoff. New candidates get extra Joins outside
+    this schedule, so fake candidates can neither delay nor speed up the retries.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:

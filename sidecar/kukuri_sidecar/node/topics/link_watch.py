@@ -18,8 +18,11 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
-ANSWER_S = 5.0  # The probe timeout. SILENCE_S plus this equals our 15 s QUIC dead-peer timeout.
-# After closing a connection we wait this long to rejoin, so that the peer sees the close first.
+# A neighbour must answer our probe within this time. Together with SILENCE_S, it adds up to our 15 s QUIC
+# dead-peer timeout.
+ANSWER_S = 5.0
+# After closing a broken connection, we wait this long before sending the peer a new gossip Join. The peer
+# must see the close first.
 AGAIN_S = 0.5
 SLOW_TIMEOUT_S = 30.0  # A peer is disconnected if our send backlog to it stays full for this long.
 
@@ -70,10 +73,9 @@ class LinkWatch:
     def probe_when_silent(self, peer: EndpointId, since: float) -> None:
         """Probe a neighbour that stays silent after ``since``, and reconnect if it does not answer.
 
-        The send half of a Rust node dies when it tries to send an oversize message. The node then keeps its
-        streams open and still acknowledges our data, so only its silence shows the defect. The probe is a
-        Shuffle that ends at the peer, which every node answers. Sidecars do not have this defect and are not
-        probed.
+        A Rust iroh node's send loop exits on an oversize message. The node keeps its streams open and still
+        acknowledges our data, so silence is the only symptom. The probe is a HyParView Shuffle with TTL 0,
+        which every node answers. Sidecars do not have this bug and are not probed.
         """
 
         def ask(now: float) -> None:
@@ -110,7 +112,7 @@ class LinkWatch:
         self._timer_queue.set(("slow", link), since + SLOW_TIMEOUT_S, judge)
 
     def closed(self, link: GossipLink) -> None:
-        """Cancel the timers of a link that ``links`` has removed."""
+        """Cancel the timers of a closed link. The caller must first remove it from ``Links``."""
         self._timer_queue.cancel(("quiet", link))
         self._timer_queue.cancel(("slow", link))
         if not self._links.of(link.peer):

@@ -1,4 +1,4 @@
-"""Published messages that wait for a topic's first neighbour, or for acknowledgements."""
+"""Queues published messages until their topic has a neighbour, and tracks their acknowledgements."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ class QueuedMessage(Struct, frozen=True):
 
 
 class Queue:
-    """Waiting messages of one topic, oldest first; kept in memory only."""
+    """Holds a topic's outgoing messages in memory, oldest first, until the topic has a neighbour."""
 
     def __init__(self, topic_id: TopicId, timer_queue: TimerQueue, emit: Emit) -> None:
         self._topic_id = topic_id

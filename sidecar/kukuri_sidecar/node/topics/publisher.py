@@ -1,4 +1,4 @@
-"""Publishes the host's messages: checks limits, signs if the topic requires it, then sends or queues them."""
+"""Publishes the application's messages: checks limits, signs them if required, then sends or queues them."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ BEHIND_RETRY_MS = 100
 
 
 class Published(Struct, frozen=True):
-    """The result of a publish.
+    """The result of publishing a message.
 
-    ``accepted`` means that ``neighbors`` neighbours (at least one) could take the message. ``queued`` means
-    that the message waits for the topic's first neighbour.
+    ``accepted`` means that the message was broadcast and at least one neighbour was not congested. The field
+    ``neighbors`` counts these uncongested peers. ``queued`` means that we hold the message until the topic
+    has a neighbour.
     """
 
     message_id: MessageId
@@ -37,7 +38,7 @@ class Published(Struct, frozen=True):
 
 
 class Publisher:
-    """Publishes in all topics. Call it on the event loop; it never waits."""
+    """Publishes messages for all topics. Use it only from the event loop; no method blocks."""
 
     def __init__(
         self,
@@ -73,7 +74,7 @@ class Publisher:
         queue_ttl_s: float,
         confirm: bool,
     ) -> Published:
-        """Publish a message as ``Topics.publish`` specifies."""
+        """Send or queue a message. ``Topics.publish`` documents the result and the errors."""
         now = anyio.current_time()
         is_signed = topic.mode is Mode.SIGNED
         self._check_size(topic, payload)

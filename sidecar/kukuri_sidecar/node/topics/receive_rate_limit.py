@@ -7,12 +7,16 @@ import math
 from kukuri_sidecar.proto.buckets import TokenBucket
 
 SLACK = 1.25  # Headroom on the message rate, so that a peer publishing at the default limit is never slowed.
-PORTION = 0.1  # One batch of received frames holds at most this fraction of a second's allowance.
+# We process received frames in batches of at most this fraction of the per-second message limit.
+PORTION = 0.1
 PORTION_S = 1.0  # During a long wait, withheld flow control credit is returned in steps at this interval.
 
 
 class ReceiveRateLimit:
-    """Limits messages and bytes of one connection. It drops nothing, it only delays flow control credit."""
+    """Rate-limits one connection's incoming messages and bytes by delaying flow control credit.
+
+    No message is dropped.
+    """
 
     def __init__(self, messages_per_s: float, bytes_per_s: float) -> None:
         self.limit(messages_per_s, bytes_per_s)

@@ -19,7 +19,10 @@ MAX_MEMBERS_PER_TOPIC = 64
 
 
 class RememberedPlan(Struct, frozen=True):
-    """Saved settings for finding a topic's members. Anyone with the secret can find them: keep it private."""
+    """Saved settings for finding a topic's members.
+
+    Keep ``secret_b64`` private, because anyone who knows it can find the members.
+    """
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
@@ -37,13 +40,13 @@ class RememberedPlan(Struct, frozen=True):
 
     @property
     def plan(self) -> Plan:
-        """The saved schemes and secret as a ``Plan``."""
+        """The saved settings for finding the topic's members, converted to a ``Plan``."""
         third = () if self.third_scheme is None else (self.third_scheme,)
         return Plan((*self.schemes, *third), self.secret_b64)
 
 
 class RememberedTopic(Entry, frozen=True):
-    """A topic to join again, with its last known members."""
+    """A saved topic and its last known members, used to rejoin the topic after a restart."""
 
     topic_id: HexId
     name: str | None
@@ -62,5 +65,5 @@ class RememberedTopic(Entry, frozen=True):
 
     @property
     def member_ids(self) -> tuple[EndpointId, ...]:
-        """The endpoint ids of the saved members, at most ``MAX_MEMBERS_PER_TOPIC``."""
+        """The endpoint ids of the saved topic members, at most ``MAX_MEMBERS_PER_TOPIC``."""
         return tuple(EndpointId.from_hex(member) for member in self.members[:MAX_MEMBERS_PER_TOPIC])

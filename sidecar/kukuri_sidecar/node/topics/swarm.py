@@ -1,4 +1,4 @@
-"""Driver of the gossip core: feeds it received frames, sends its frames, opens and closes connections for it.
+"""Does the I/O for the gossip state machine: receives and sends frames, and opens and closes connections.
 
 Payload formats and join policy are left to the ``SwarmOwner``, which is notified of neighbour changes and
 received messages.
@@ -86,8 +86,8 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 # Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
 FINISH_TIMEOUT_S = 5.0
-# A peer is flooding if it sends more than this multiple of its rate limit. Throttling holds every peer to
-# 1.25 times the limit, so a higher threshold would never trigger.
+# A peer is flooding if it sends more than this multiple of its rate limit. The value must stay below 1.25,
+# because flow control lets no peer exceed 1.25 times its limit.
 FLOOD = 1.1
 # Flooding is measured over intervals of this length. It is just under a second because a throttled peer gets
 # flow control credit once a second.
@@ -144,9 +144,9 @@ class Swarm:
         self._inbox: deque[GossipInput] = deque()
         self._is_pumping = False
         self._armed = inf
-        self._progress = anyio.Event()  # set when acknowledgements arrive or a link closes
+        self._progress = anyio.Event()  # This is set when a peer acknowledges data or a link closes.
 
-    # --- for the owner ---------------------------------------------------------------------------------
+    # --- methods called by the topic service -----------------------------------------------------------
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration, also to live connections."""
@@ -161,7 +161,7 @@ class Swarm:
         self.handle(SetActiveView(config.gossip.active_view))
 
     def handle(self, event: GossipInput) -> None:
-        """Feed one event to the gossip core, or queue it if the core is already processing events."""
+        """Feed one event to the gossip state machine, or queue it if other events are being processed."""
         self._inbox.append(event)
         self._pump()
 
@@ -217,7 +217,7 @@ class Swarm:
         return self._core.needs(peer)
 
     def let_go(self, peer: EndpointId) -> None:
-        """Close the connection once everything is acknowledged, or cancel the dial."""
+        """Cancel any dial to the peer, and close its connection once all sent data is acknowledged."""
         self._peers.give_up(peer)
         self._let_go(peer, anyio.current_time())
 
@@ -244,7 +244,7 @@ class Swarm:
             self._progress = anyio.Event()
             await self._progress.wait()
 
-    # --- connections -----------------------------------------------------------------------------------
+    # --- callbacks for connection events and received frames -------------------------------------------
 
     def user_for(self, connection: Connection) -> GossipLink:
         """Create and return the gossip link for a new connection."""
@@ -268,16 +268,16 @@ class Swarm:
         return link
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """Handle a failed dial: drop the peer's waiting frames and report it to the core.
+        """Handle a failed dial: drop the frames queued for the peer, and tell gossip that it is gone.
 
-        iroh-gossip keeps such frames, and then never dials the peer again.
+        We differ from iroh-gossip here, which keeps the frames and then never dials the peer again.
         """
         self.counters.undelivered += len(self._waiting.take(peer))
         self.handle(PeerDisconnected(peer))
         self._owner.unreachable(peer, error)
 
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
-        """Decode the frames that a link received and feed them to the core."""
+        """Decode the frames that a link received and feed them to the gossip state machine."""
         if self._owner.max_message_bytes(topic_id) is None:
             if topic_id == HISTORY_STREAM:
                 self.history.receive(link.peer, bodies)
@@ -309,7 +309,7 @@ class Swarm:
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
-        # Only neighbours may offer history, so any Join in this batch had to be processed first.
+        # This must follow any Join in the batch, because only neighbours may offer us past messages.
         if offers_history and self.history.listener and self._announces:
             self.history.listener.offered(link.peer, topic_id)
 
@@ -350,7 +350,7 @@ class Swarm:
         self._timer_queue.cancel(("credit", link))
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Have the gossip core send IHaves for dropped payloads, so that the peer can still request them."""
+        """Make gossip send IHaves for dropped payloads, so that the peer can still request them."""
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
@@ -361,7 +361,7 @@ class Swarm:
         self._turns.wait(link)
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Give a peer that ended its streams without a Disconnect two seconds to open another one."""
+        """Start the link's idle timeout, unless the peer sent a Disconnect and we still send on the link."""
         if not is_polite or self._links.is_spare(link):
             self._watch.quiet(link)
 
@@ -402,14 +402,14 @@ class Swarm:
         if self.direct:
             self.direct.link_changed(link, reason)
 
-    # --- the pump --------------------------------------------------------------------------------------
+    # --- running the gossip state machine and applying its output --------------------------------------
 
     def _pump(self) -> None:
         """Run the gossip state machine on all queued events, apply its output, then flush the links."""
         if self._is_pumping:
             return
         self._is_pumping = True
-        now = anyio.current_time()  # read once: the core's time must never go back
+        now = anyio.current_time()  # Read the clock once, so that gossip never sees time go backwards.
         core, inbox = self._core, self._inbox
         try:
             while True:

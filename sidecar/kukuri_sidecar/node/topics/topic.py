@@ -1,4 +1,4 @@
-"""State of one joined or paused topic: the host's settings, known peers, message counters."""
+"""State of one joined or paused topic: the application's settings, known peers, message counters."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class TopicTotals:
 
 @dataclass
 class JoinedTopic:
-    """One topic, shared by the services of this package. Use it on the event loop only."""
+    """A topic's settings, peers and counters. Use it only from the event loop."""
 
     topic_id: TopicId
     name: str | None
@@ -40,7 +40,7 @@ class JoinedTopic:
     join: JoinSupervisor
     queue: Queue
     remember: bool = False  # If True, the topic is joined again after a restart.
-    # How the application wants members to be found; None means that the node's configuration decides.
+    # How to find the topic's members; None means that the node's configuration decides.
     plan: Plan | None = None
     bootstrap: dict[EndpointId, None] = field(default_factory=dict)
     # The (state, neighbour count) last reported to the application, kept to avoid duplicate events.
@@ -53,14 +53,14 @@ class JoinedTopic:
     has_reported_size: bool = False  # True once ``topic.invalid`` has reported an oversize message.
     # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # Key: the new id that a queued duplicate got when it was signed. Value: the receipt that tracks its
-    # acknowledgements.
+    # A queued message that repeats an earlier payload is signed before sending, which changes its id. Key:
+    # the new message id. Value: the receipt that tracks the message's acknowledgements.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # The time range (first, last) of the signed messages delivered before history was enabled. It prevents a
-    # second delivery when a neighbour's history contains them.
+    # Earliest and latest timestamp of the signed messages delivered before history was enabled. We use this
+    # range to avoid delivering them again when we fetch a neighbour's history.
     unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property

@@ -1,4 +1,4 @@
-"""The topic service: joins, leaves and publishes for the host, and keeps looking for neighbours."""
+"""The topic service: joins and leaves topics, publishes messages, and keeps looking for neighbours."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
-# Number of recent message hashes kept per topic, which is as many as a tracker record can hold.
+# We keep this many recent message hashes per topic. A distributed-topic-tracker record holds no more.
 LATEST_MESSAGES = 5
-# A topic with fewer neighbours than this sends a Join to every newly discovered member.
+# A topic with fewer neighbours than this sends a Join to every newly discovered topic member.
 FEW_NEIGHBORS = 3
 
 
@@ -84,7 +84,7 @@ class Joined:
 
 
 class Topics(Service):
-    """All topics of one node. Call it on the event loop; no method waits for the network."""
+    """Manages all of the node's topics. Use it only from the event loop. No method waits for the network."""
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class Topics(Service):
         self.is_flushed = False
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Pass our addresses to the gossip core. All later work runs in timer and connection callbacks."""
+        """Give our addresses to gossip. All later work runs in timer and connection callbacks."""
         self.swarm.handle(SetOwnData(self._own_data()))
         task_status.started()
 
@@ -141,13 +141,13 @@ class Topics(Service):
             await self.swarm.wait_acknowledged()
         self.is_flushed = self.swarm.backlog_bytes == 0
 
-    # --- requests of the host --------------------------------------------------------------------------
+    # --- methods called on behalf of the application and by other services -----------------------------
 
     async def join(self, request: JoinRequest) -> Joined:
         """Join a topic, resume a paused topic, or add peers to a joined topic; never waits for the network.
 
-        Raises ModeMismatch when a joined topic has another mode or message size, LimitReached beyond
-        ``limits.topics``.
+        Raises ModeMismatch if the topic is already joined with a different mode or message size. Raises
+        LimitReached if the join would exceed ``limits.topics``.
         """
         now = anyio.current_time()
         if request.topic_id in self._paused:
@@ -222,11 +222,11 @@ class Topics(Service):
         queue_ttl_s: float,
         confirm: bool,
     ) -> Published:
-        """Send ``payload`` to the topic's neighbours, or queue it until there is one; the result says which.
+        """Send ``payload`` to the topic's neighbours, or queue it until the topic has a neighbour.
 
-        Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (without ``queue``),
-        RateLimited (above the configured rate, or while all neighbours are behind), LimitReached when too
-        many messages wait, DuplicateMessage for a repeated payload that cannot be signed.
+        Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (if ``queue`` is False),
+        RateLimited (we publish too fast or all neighbours are congested), LimitReached (too many messages are
+        pending) or DuplicateMessage (a repeated payload cannot be signed).
         """
         return self._publisher.publish(
             self._require(topic_id),
@@ -253,7 +253,7 @@ class Topics(Service):
         return topic.mode if topic else None
 
     def record_with(self, topic_id: TopicId, recorder: Recorder) -> None:
-        """Attach a history recorder to a topic, now or as soon as the topic is joined."""
+        """Attach the object that stores a topic's past messages, now or as soon as the topic is joined."""
         self._recorders[topic_id] = recorder
         if topic := self._topics.get(topic_id):
             topic.recorder = recorder
@@ -283,7 +283,7 @@ class Topics(Service):
         return states
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return limit name -> (used, limit). A per-topic limit reports the topic that uses the most."""
+        """Return {limit name: (used, maximum)}. Per-topic limits are measured on the fullest topic."""
         candidates = [len(topic.join.candidates) for topic in self._topics.values()]
         return {
             "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
@@ -296,7 +296,7 @@ class Topics(Service):
 
     @property
     def queued_messages(self) -> tuple[int, ...]:
-        """Number of messages per topic that wait for a first neighbour."""
+        """For each topic, the number of messages that are queued until the topic has a neighbour."""
         return tuple(len(topic.queue) for topic in self._topics.values())
 
     def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
@@ -335,10 +335,10 @@ class Topics(Service):
         topic.join.add(remembered.member_ids, anyio.current_time())
         self._paused[remembered.id] = self._topics.pop(remembered.id)
 
-    # --- events of the swarm ---------------------------------------------------------------------------
+    # --- callbacks from the gossip layer and from the search for topic members -------------------------
 
     def max_message_bytes(self, topic_id: TopicId) -> int | None:
-        """Return the frame limit of a joined topic, None for any other topic."""
+        """Return the topic's maximum message size, or None if we have not joined the topic."""
         topic = self._topics.get(topic_id)
         return topic.max_message_bytes if topic else None
 
@@ -363,7 +363,7 @@ class Topics(Service):
         self._show(topic, now, None)
         self._timer_queue.cancel(("attempt", topic_id))
         if topic.queue:
-            # Send in the next event loop iteration, because the gossip core is still reporting neighbours.
+            # Send in the next event loop iteration, because gossip is still reporting new neighbours.
             self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
@@ -382,11 +382,11 @@ class Topics(Service):
         self._book_attempt(topic)
 
     def delivered(self, message: Delivered) -> None:
-        """Report a message to the host."""
+        """Deliver a received message to the application."""
         self._deliveries.deliver(message)
 
     def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
-        """Report an oversize message to the host."""
+        """Report an oversize message to the application."""
         self._deliveries.too_large(topic_id, peer, size)
 
     def linked(self, peer: EndpointId) -> None:
@@ -403,7 +403,7 @@ class Topics(Service):
                 recorder.neighbor_up(peer)
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """Record why a candidate could not be dialled."""
+        """Record a failed dial in the topics that are trying to join through this peer."""
         now = anyio.current_time()
         for topic in self._topics.values():
             if peer in topic.join.candidates:
@@ -434,7 +434,7 @@ class Topics(Service):
         topic = self._topics.get(topic_id)
         return topic is not None and peer in topic.join.neighbors
 
-    # --- joining ---------------------------------------------------------------------------------------
+    # --- private methods that join and leave topics ----------------------------------------------------
 
     def _create(self, request: JoinRequest) -> JoinedTopic:
         maximum = self._config.limits.topics
@@ -542,7 +542,7 @@ class Topics(Service):
             next_ms = self._instants.date_ms(topic.join.next_attempt, now)
             self._emit(TopicStateEvent(topic.topic_id.hex(), current[0].value, current[1], next_ms, reason))
 
-    # --- small helpers ---------------------------------------------------------------------------------
+    # --- private helper methods ------------------------------------------------------------------------
 
     def _takes_copies(self, peer: EndpointId) -> bool:
         return self.swarm.takes_copies(peer)
