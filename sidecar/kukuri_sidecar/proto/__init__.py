@@ -1,4 +1,4 @@
-"""Protocol cores as sans-IO state machines: events and the time go in, effects come out.
+"""Protocols implemented as sans-IO state machines: events and the time go in, effects come out.
 
 They do no I/O, read no clock, start no tasks and take their randomness as an argument. The packages in here
 do not import each other.

@@ -33,7 +33,7 @@ class Core(Protocol[In, Out]):
 
 
 class Rng(Protocol):
-    """The source of randomness of a core: SystemRandom in production, Random(seed) in tests."""
+    """A state machine's random number generator: SystemRandom in production, Random(seed) in tests."""
 
     def random(self) -> float:
         """Return a float in [0, 1)."""

@@ -2,7 +2,7 @@
 
 A peer gains points by staying connected and by being the first to deliver a message. It loses points for
 protocol violations. Packet loss, slowness and silence cost nothing, because an honest peer may have a bad
-link. Invalid payload signatures cost nothing either, because Rust nodes forward payloads unchecked.
+link. Invalid payload signatures cost nothing either, because iroh-gossip nodes forward payloads unchecked.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ BAN_SPREAD = 0.25
 class Fault(StrEnum):
     """A violation that only a broken or hostile program commits."""
 
-    FLOOD = "flood"  # The peer exceeded the rate limit; each second counts as one fault.
+    FLOOD = "flood"  # The peer exceeded its rate limit. Each second over the limit counts as one fault.
     MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
     # The peer announced a message with IHave, but no peer delivered it when we asked.
     FALSE_PROMISES = "false_promises"
@@ -158,7 +158,7 @@ class Score:
         return rating.ban
 
     def pardon(self, peer: EndpointId) -> None:
-        """Remove the peer's ban and its faults."""
+        """Lift the peer's ban and clear its penalty points."""
         rating = self._ratings.get(peer)
         if rating:
             rating.ban, rating.faults = None, 0.0

@@ -36,7 +36,7 @@ class Tally:
         self._note(server, self.failing.get(server, 0) + 1)
 
     def forget(self) -> None:
-        """Clear the per-server failure counts because the servers changed; the totals are kept."""
+        """Clear the per-server failure counts but keep the totals. Call this when the server list changes."""
         self.failing.clear()
 
     def _note(self, server: str, failures: int) -> None:

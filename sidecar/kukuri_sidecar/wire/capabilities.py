@@ -1,4 +1,4 @@
-"""Capability flags, which let sidecars recognise each other and which Rust iroh-gossip nodes ignore.
+"""Capability flags, which advertise our extensions to the gossip protocol. Rust nodes ignore them.
 
     e1 53 43   magic
     01         version
@@ -49,5 +49,5 @@ def decode_capabilities(trailer: bytes) -> Capability | None:
 
 
 def control_body(capabilities: Capability) -> bytes:
-    """Encode an empty IHave message with our capability flags appended. Only sidecars read the flags."""
+    """Encode an empty IHave message with our capability flags appended. iroh-gossip ignores the flags."""
     return encode(IHave(())) + encode_capabilities(capabilities)

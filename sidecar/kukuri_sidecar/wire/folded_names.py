@@ -1,6 +1,7 @@
-"""Folds the spellings of a topic name into one, for the derivation ``folded`` (see docs/input.md).
+"""Normalises a topic name, so that different spellings yield the same topic id (see docs/input.md).
 
-Topic ids depend on every rule here. Different rules need a derivation with a new name.
+Never change these rules: that would change the ids of all topics that use the ``folded`` derivation. Add a
+new derivation instead.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ from unicodedata import normalize, ucd_3_2_0
 
 from kukuri_sidecar.wire.pasted import INVISIBLE
 
-# Systems and keyboards type different characters for the same sign. Each value is replaced by its key.
+# Keyboards produce different code points for the same symbol. Key: the canonical character. Value: the
+# variants that it replaces.
 _VARIANTS = {
     "~": "\u301c\u223c",
     "-": "\u2010\u2012\u2013\u2014\u2015\u2212",
@@ -31,14 +33,14 @@ _NEWER = re.compile("[\u1e9e\u32ff\u1c90-\u1cba]")
 
 
 def fold_name(name: str) -> str:
-    """Return ``name`` without differences of case, width, spacing and keyboard. The result may be empty."""
+    """Normalise a name's case, character width, spaces and look-alike symbols. The result may be empty."""
     runs = groupby(re.sub(f"[{INVISIBLE}]", "", name), _is_foldable)
     folded = "".join(_fold("".join(run)) if is_foldable else "".join(run) for is_foldable, run in runs)
     return re.sub(" +", " ", folded).strip(" ")
 
 
 def _is_foldable(char: str) -> bool:
-    # The set is fixed, because a newer Python would otherwise fold characters that an older one leaves alone.
+    # Normalise only a fixed set of characters, so that all Python versions derive the same topic id.
     return ucd_3_2_0.category(char) != "Cn" or _NEWER.match(char) is not None
 
 

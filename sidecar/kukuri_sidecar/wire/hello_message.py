@@ -1,9 +1,9 @@
-"""Messages that ask a connected sidecar for its wall-clock time and a random id of its process.
+"""Codec for "hello" messages, which ask a connected peer for its wall-clock time and random process id.
 
     off  size
       0     4  magic e1 53 48, version 01
       4     1  number of the request, repeated in the answer
-      5     1  what the sender knows of copies of the receiver (``CopyStatus``)
+      5     1  whether the sender has seen two processes with the receiver's endpoint id (``CopyStatus``)
       6     8  only in an answer: a random number, chosen when the sender's node started
      14     8  only in an answer: the sender's clock, Unix ms, signed
 
@@ -34,7 +34,7 @@ class CopyStatus(IntEnum):
 
 
 class HelloRequest(NamedTuple):
-    """Asks for a ``HelloAnswer`` with the same ``number`` (0-255)."""
+    """Asks for the peer's wall-clock time and random process id. The answer echoes ``number`` (0-255)."""
 
     number: int
     copy: CopyStatus
@@ -55,7 +55,7 @@ def encode_hello(message: HelloRequest | HelloAnswer) -> bytes:
 
 
 def decode_hello(data: bytes) -> HelloRequest | HelloAnswer:
-    """Parse a hello request or answer. Raises DecodeError if it is malformed or has an unknown version."""
+    """Parse a ``HelloRequest`` or ``HelloAnswer``. Raises DecodeError for bad data or an unknown version."""
     if not data.startswith(_MAGIC) or len(data) not in (_REQUEST.size, _ANSWER.size):
         raise DecodeError("hello", 0, "not a message of this version")
     _, number, copy = _REQUEST.unpack_from(data)

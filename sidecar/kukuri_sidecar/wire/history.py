@@ -11,7 +11,8 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
 
 TIME_BYTES = 6
-# A request lists the messages that its sender already has as ranges. This many ranges fit into one frame.
+# A history request lists the sequence number ranges that the requester already has. This many ranges fit into
+# one frame.
 MAX_RANGES = 4_096
 # Limit on the messages in one response page. Verifying their signatures blocks the event loop for about 2 ms.
 MAX_PAGE_MESSAGES = 32

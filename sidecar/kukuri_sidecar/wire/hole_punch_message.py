@@ -1,4 +1,4 @@
-"""Messages in which two sidecars exchange their addresses for hole punching, over their relayed connection.
+"""Messages in which two peers exchange their addresses for hole punching, over their relayed connection.
 
     e1 53 57   magic
     01         version

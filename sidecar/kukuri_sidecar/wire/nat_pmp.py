@@ -73,7 +73,10 @@ def decode_response(data: bytes) -> Response:
 
 
 def announced_epoch_s(data: bytes) -> int | None:
-    """Return the epoch of an address announcement (RFC 6886 section 3.2.1), None for any other datagram."""
+    """Return the seconds since the router reset its port mappings (its "epoch").
+
+    Returns None unless ``data`` is an address announcement (RFC 6886 section 3.2.1).
+    """
     if len(data) != _HEAD.size + 4:
         return None
     version, opcode, result, epoch_s = _HEAD.unpack_from(data)

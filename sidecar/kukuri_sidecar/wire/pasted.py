@@ -9,8 +9,9 @@ import re
 
 from kukuri_sidecar.common_types import MAX_PEER_TEXT_CHARS
 
-# Unicode's Default_Ignorable_Code_Point in the Basic Multilingual Plane, and the variation selectors above
-# that plane, as the body of a regex class. Folded topic ids depend on this list, so it must never change.
+# The body of a regex character class that matches invisible characters. It covers Unicode's
+# Default_Ignorable_Code_Point up to U+FFFF, plus the variation selectors beyond. Never change it, because
+# topic ids derived with ``fold_name`` depend on it.
 INVISIBLE = (
     "\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f"
     "\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufff8\U000e0100-\U000e01ef"
@@ -41,17 +42,20 @@ def clean_address(text: str) -> str:
 
 
 def clean_id(text: str) -> str:
-    """Clean an id or a ticket as ``clean_address`` does, and convert it to lower case."""
+    """Strip copy-and-paste artefacts from an id or a ticket, and convert it to lower case."""
     text = clean_address(text)
     return text.lower() if text.isascii() else text
 
 
 def clean_peer(text: str) -> str:
-    """Clean an id, ``<id>@host:port`` or a ticket. Any words up to ``--peer`` are dropped."""
+    """Strip copy-and-paste artefacts from an id, ``<id>@host:port`` or a ticket.
+
+    If the user pasted a command line, everything up to and including ``--peer`` is dropped.
+    """
     if len(text) > MAX_PEER_TEXT_CHARS:
         return text
     text = clean_address(text)
-    # After an id, "--peer" can only be part of a host name.
+    # Do not split text that starts with "<id>@", because any "--peer" in it belongs to the host name.
     if not re.match("[0-9A-Za-z]{52,64}@", text):
         text = re.split(_PEER_OPTION, text, maxsplit=1)[-1]
     id_text, at, address = text.partition("@")

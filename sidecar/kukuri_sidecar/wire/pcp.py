@@ -1,4 +1,4 @@
-"""Codec for PCP's MAP, which asks a router to forward one of its UDP ports (RFC 6887 sections 7 and 11)."""
+"""Codec for the PCP MAP opcode, which asks a router to forward a UDP port (RFC 6887 sections 7 and 11)."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def encode_request(own_host: str, port: int, nonce: bytes, lifetime_s: int, want
 
 
 def decode_response(data: bytes) -> PcpMapping:
-    """Parse an answer to a MAP; options after it are ignored. Raises DecodeError("pcp")."""
+    """Parse a PCP MAP response, ignoring any trailing options. Raises DecodeError("pcp")."""
     if len(data) < _RESPONSE.size + _MAP.size or len(data) > MAX_BYTES or len(data) % 4:
         raise DecodeError("pcp", len(data), "size")
     version, opcode, _, result, lifetime_s, _, _ = _RESPONSE.unpack_from(data)
@@ -63,7 +63,10 @@ def decode_response(data: bytes) -> PcpMapping:
 
 
 def announced_epoch_s(data: bytes) -> int | None:
-    """Return the epoch of an ANNOUNCE (RFC 6887 section 14.1), None for any other datagram."""
+    """Return the seconds since the router reset its port mappings (its "epoch").
+
+    Returns None unless ``data`` is a PCP ANNOUNCE (RFC 6887 section 14.1).
+    """
     if len(data) < _RESPONSE.size:
         return None
     version, opcode, _, result, _, epoch_s, _ = _RESPONSE.unpack_from(data)

@@ -1,7 +1,7 @@
-"""The canonical form of a relay URL, by which relays are compared, dialled and named in signatures.
+"""Canonical relay URLs. We use this form to compare relays, to dial them and to sign their challenges.
 
-Records, tickets and results keep the spelling that they were given, because applications compare it with
-their configuration. Source: iroh-base 1.6.0 src/relay_url.rs, and the WHATWG URL standard for paths.
+Published addresses, tickets and RPC results keep the URL's original spelling, because applications compare it
+with their configuration. Source: iroh-base 1.6.0 src/relay_url.rs, and the WHATWG URL standard for paths.
 """
 
 from __future__ import annotations

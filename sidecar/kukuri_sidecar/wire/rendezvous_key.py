@@ -22,7 +22,7 @@ _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 
 
 def announce_key(topic_id: TopicId, secret: bytes | None, epoch: int) -> Target:
-    """Return the infohash of ``epoch`` (Unix seconds // EPOCH_S)."""
+    """Return the topic's DHT infohash for one rotation period. ``epoch`` is Unix seconds // EPOCH_S."""
     data = _CONTEXT + key_material(topic_id, secret, epoch)
     return Target(hashlib.sha1(data, usedforsecurity=False).digest())
 
@@ -34,7 +34,7 @@ def key_material(topic_id: TopicId, secret: bytes | None, epoch: int) -> bytes:
 
 
 def epochs_at(unix_s: float) -> list[int]:
-    """Return the epoch number at ``unix_s``, followed by the adjacent epoch if a boundary is near."""
+    """Return the infohash rotation period at ``unix_s``. Near a boundary, add the adjacent period."""
     epoch = int(unix_s // EPOCH_S)
     epochs = [epoch]
     if epoch and unix_s - epoch * EPOCH_S < EPOCH_OVERLAP_S:

@@ -1,4 +1,4 @@
-"""A topic's roster: the endpoint ids of its latest members, in one BEP 44 item that all members may write.
+"""A DHT item (BEP 44) that lists a topic's most recent members. Any topic member may update this "roster".
 
     seeds   SHA-512( "kukuri-sidecar/rendezvous/roster/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
     value   up to 4 endpoint ids[32 each], the latest writer first, sealed as in ``hpke``
@@ -20,8 +20,8 @@ from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 from kukuri_sidecar.wire.rendezvous_key import key_material
 
-# Limit on the members in a topic's DHT record. A joining node contacts only this many peers per attempt, and
-# each stale member costs it an address lookup.
+# Maximum number of topic members listed in the DHT item. A joining node contacts only this many peers per
+# attempt, and wastes an address lookup on each peer that has left.
 MAX_MEMBERS = 4
 _CONTEXT = b"kukuri-sidecar/rendezvous/roster/1\x00"
 
@@ -38,13 +38,13 @@ class RosterKeys:
 
 
 def roster_keys(topic_id: TopicId, secret: bytes | None, epoch: int) -> RosterKeys:
-    """Derive the keys of a topic's roster for one key rotation period (``epoch``)."""
+    """Derive the keys that sign and encrypt a topic's member list. The keys change with each ``epoch``."""
     seeds = hashlib.sha512(_CONTEXT + key_material(topic_id, secret, epoch)).digest()
     return RosterKeys(SecretKey(seeds[:32]), seeds[32:])
 
 
 def roster_item(keys: RosterKeys, members: Sequence[EndpointId], seq: int, ephemeral: bytes) -> MutableItem:
-    """Return a signed, encrypted DHT item that lists the first ``MAX_MEMBERS`` of ``members``.
+    """Return a signed, encrypted DHT item that lists up to ``MAX_MEMBERS`` topic members.
 
     ``ephemeral`` must be 32 fresh random bytes, which become the HPKE ephemeral key.
     """
@@ -53,7 +53,7 @@ def roster_item(keys: RosterKeys, members: Sequence[EndpointId], seq: int, ephem
 
 
 def members_in(keys: RosterKeys, item: MutableItem) -> list[EndpointId]:
-    """Decrypt a roster; return its first ``MAX_MEMBERS`` ids, skipping invalid ids. Raises DecodeError."""
+    """Decrypt a topic's member list and return up to ``MAX_MEMBERS`` valid ids. Raises DecodeError."""
     sealed = bencode.decode(item.value)
     if not isinstance(sealed, bytes):
         raise DecodeError("roster", 0, "not a byte string")

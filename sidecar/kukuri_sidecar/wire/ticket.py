@@ -29,7 +29,8 @@ MAX_TICKET_CHARS = 4_096
 _VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
 _RELAY, _IP, _CUSTOM = range(3)  # the enum tags of iroh-base's TransportAddr, which also set its sort order
 _HEX_CHARS = 2 * ID_BYTES
-# Every ticket starts with one of these strings, which tells a ticket cut to 52 characters from a base32 id.
+# Every ticket has one of these prefixes. We use them to avoid mistaking a truncated ticket for a 52-character
+# base32 id.
 _TICKET_STARTS = tuple(f"{TICKET_PREFIX}a{char}" for char in "abcd")
 
 

@@ -1,4 +1,4 @@
-"""Topic names as people type them. A topic's id is the hash of the exact name, so spelling matters."""
+"""Cleans and checks the topic names that users type. Any difference in a name changes the topic id."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import re
 
 from kukuri_sidecar.wire.pasted import INVISIBLE
 
-# Unicode's White_Space, then the zero-width spaces and direction controls that copying adds around a text.
-# Joiners, variation selectors and tags are not trimmed, because words and emoji can end with them.
+# These characters are trimmed from both ends of a topic name: Unicode white space, zero-width spaces and
+# direction controls. Copy and paste often adds them. Joiners, variation selectors and tag characters are
+# kept, because words and emoji can end with them.
 _TRIMMED = (
     "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
     "\u2028\u2029\u202f\u205f\u3000"
@@ -18,7 +19,10 @@ _UNSEEN = f"[{INVISIBLE}\x00-\x1f\x7f-\x9f\U000e0000-\U000e007f]|[^\\S ]"
 
 
 def tidy_name(name: str) -> tuple[str, list[str]]:
-    """Return the name trimmed and in NFC, and a phrase for each change. A blank name becomes empty."""
+    """Trim a topic name and convert it to NFC. A blank name becomes empty.
+
+    Returns the new name and a human-readable description of each change.
+    """
     trimmed = name.strip(_TRIMMED)
     tidy = _nfc(trimmed)
     changes = []
@@ -30,7 +34,10 @@ def tidy_name(name: str) -> tuple[str, list[str]]:
 
 
 def name_note(name: str) -> str | None:
-    """Return a warning if a name that looks the same is likely to have different bytes, or else None."""
+    """Return a warning if the name has outer spaces or invisible characters, or is not in NFC.
+
+    Another user who retypes such a name would probably get a different topic id.
+    """
     findings = []
     if name[:1].isspace():
         findings.append("begins with a space")

@@ -25,9 +25,10 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, is_valid_endpoi
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
 SLOT_S = 60
-# Every record has the highest BEP 44 sequence number, as in the Rust crate (record.rs ``next_seq_num``).
+# Every DHT record uses the highest BEP 44 sequence number, as in the Rust crate distributed-topic-tracker
+# (record.rs ``next_seq_num``).
 SEQ = MAX_SEQ
-# Number of peer ids in a record, fixed by the Rust crate's wire format (lib.rs).
+# Number of peer ids in a DHT record, fixed by the Rust crate distributed-topic-tracker (lib.rs).
 MAX_RECORD_PEERS = 5
 MAX_MESSAGE_HASHES = 5
 CONTENT_BYTES = ID_BYTES * (MAX_RECORD_PEERS + MAX_MESSAGE_HASHES)
@@ -55,7 +56,7 @@ class Slot:
 
 
 class TrackerRecord(NamedTuple):
-    """A record with a valid signature by its publisher. The peers and hashes in it are unverified."""
+    """A topic member's DHT record. Its signature is valid, but its peers and hashes are only claims."""
 
     publisher: EndpointId
     active_peers: tuple[EndpointId, ...] = ()
@@ -116,7 +117,10 @@ def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
 
 
 def seal_record(slot: Slot, record: bytes, randomness: bytes) -> bytes:
-    """Encrypt a signed record with ``slot``'s key. Pass SEAL_RANDOM_BYTES fresh, secret random bytes."""
+    """Encrypt a signed DHT record with the key in ``slot``.
+
+    ``randomness`` must be fresh, secret and ``SEAL_RANDOM_BYTES`` long.
+    """
     size = hpke.KEY_BYTES
     one_time, first, second = (randomness[i : i + size] for i in range(0, SEAL_RANDOM_BYTES, size))
     sealed = hpke.seal(one_time, record, first)
@@ -140,7 +144,7 @@ def open_record(slot: Slot, sealed: bytes) -> bytes:
 
 
 def record_item(slot: Slot, sealed: bytes) -> MutableItem:
-    """Return the DHT item that carries a sealed record."""
+    """Wrap an encrypted topic discovery record in a signed BEP 44 item."""
     return sign_item(slot.owner, bencode.Encoded(bencode.encode(sealed)), SEQ, slot.salt)
 
 

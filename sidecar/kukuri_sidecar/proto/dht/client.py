@@ -126,7 +126,7 @@ class DhtClient:
         """
         return sum(id >= 0 for id in self._operations)
 
-    # --- commands --------------------------------------------------------------------------------------
+    # --- starting and cancelling look-ups, and sending pings -------------------------------------------
 
     def start(
         self,
@@ -138,7 +138,7 @@ class DhtClient:
         seeds: Iterable[NodeInfo] = (),
         addresses: Iterable[SocketAddr] = (),
     ) -> None:
-        """Start a look-up whose first candidates are the closest known nodes, ``seeds`` and ``addresses``."""
+        """Start a look-up from the closest known nodes, plus any nodes in ``seeds`` and ``addresses``."""
         lookup = Lookup(task.target, self._table.own_id, goal, one_per_network=self.config.one_per_network)
         operation = Operation(id, task, lookup, now)
         if id in self._operations or (id >= 0 and self.running >= MAX_LOOKUPS):
@@ -182,7 +182,7 @@ class DhtClient:
         wakes = [self._wake_at(operation) for operation in self._operations.values()]
         return min(self.inflight.deadline(), self.limits.deadline(), *wakes)
 
-    # --- answers and timeouts --------------------------------------------------------------------------
+    # --- handling responses and query timeouts ---------------------------------------------------------
 
     def answered(self, transaction: Transaction, response: krpc.Response, now: float) -> None:
         """Pass the response to one of our queries on to the routing table and the look-up that sent it.
@@ -281,8 +281,8 @@ class DhtClient:
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
         """Send ``find_node`` to the closest node so far if its response had an item but no node list.
 
-        A sidecar omits the node list when its amplification limit leaves room only for the item. The look-up
-        does not wait for this query.
+        Our implementation omits the node list when its amplification limit leaves room only for the item. The
+        look-up does not wait for this query.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
@@ -339,7 +339,7 @@ class DhtClient:
             self._finish(operation, Ending.COMPLETE, now)
 
     def _begin_writes(self, operation: Operation, now: float) -> None:
-        """Start the write phase, in which the closest nodes get our put or announce, if there is one."""
+        """Finish the search phase. For a put or an announce, queue a write to each of the closest nodes."""
         lookup = operation.lookup
         if lookup.answers == 0:
             self._finish(operation, Ending.NO_NODES, now)

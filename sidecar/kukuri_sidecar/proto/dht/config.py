@@ -28,7 +28,7 @@ class DhtCoreConfig:
     spread_regions: int = 12
     """A put tries to reach nodes in at least this many different /6 networks, as a defence against Sybils."""
     max_copies: int = 32
-    """Upper limit on the nodes that a write is sent to, including extra nodes added to get past Sybils."""
+    """Maximum number of nodes that receive one write. We add replicas up to this limit to resist Sybils."""
     one_per_network: bool = True
     """Whether a look-up queries only one node per public /24 or /64 network, as libtorrent does."""
     contacts_per_host: int = 8
@@ -38,8 +38,8 @@ class DhtCoreConfig:
     contact per public /24 or /64, as in libtorrent.
     """
 
-    # These limit what we send, because libtorrent bans an IP for 5 minutes if it sends over 50 datagrams in
-    # 10 s.
+    # Limits on outgoing traffic. libtorrent bans an IP address for 5 minutes if that address sends more than
+    # 50 datagrams in 10 s.
     max_in_flight: int = 64
     queries_per_s: float = 100.0
     host_per_s: int = 5
@@ -55,7 +55,7 @@ class DhtCoreConfig:
     """Maximum size of the answers that we send.
 
     Puts are exempt because they cannot be shortened. The largest possible put has 1,416 bytes and is
-    fragmented on paths with a small MTU, but our own records have at most 500 bytes.
+    fragmented on paths with a small MTU, but the items that we publish have at most 500 bytes.
     """
 
     # Limits on the data that we store for other nodes; a full store takes 2 MiB.

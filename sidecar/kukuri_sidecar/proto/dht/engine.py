@@ -128,7 +128,7 @@ class Engine:
         self._extra: tuple[SocketAddr, ...] = ()
         self._public_host: str | None = None
 
-    # --- inputs ----------------------------------------------------------------------------------------
+    # --- handling messages, commands and timers --------------------------------------------------------
 
     def receive(self, sender: SocketAddr, message: krpc.Message, size: int, now: float) -> list[Outgoing]:
         """Handle a KRPC query or response whose datagram had ``size`` bytes; return the resulting effects."""
@@ -233,7 +233,7 @@ class Engine:
             self.storage.sweep(now)
         return self._drain(now)
 
-    # --- state -----------------------------------------------------------------------------------------
+    # --- read-only accessors ---------------------------------------------------------------------------
 
     @property
     def is_serving(self) -> bool:

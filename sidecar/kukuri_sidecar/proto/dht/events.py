@@ -1,4 +1,4 @@
-"""Inputs and effects of the DHT core. The unions ``DhtInput`` and ``DhtEffect`` are its API.
+"""Inputs and effects of the DHT state machine. The unions ``DhtInput`` and ``DhtEffect`` are its API.
 
 The caller chooses an id for each look-up. All effects of the look-up carry it, and exactly one
 ``LookupFinished`` ends it. ``Cancel`` ends a look-up early.
@@ -63,7 +63,7 @@ class WriteOutcome(Enum):
     FAILED = "failed"
 
 
-# --- inputs --------------------------------------------------------------------------------------------
+# --- inputs: what the caller passes to the DHT state machine -------------------------------------------
 
 
 class Datagram(Struct, frozen=True):
@@ -156,7 +156,7 @@ class Cancel(Struct, frozen=True):
 
 
 class AddNodes(Struct, frozen=True):
-    """Add addresses to query: resolved bootstrap hosts, or nodes learnt over the other IP version."""
+    """Add the addresses of DHT nodes to query. They come from bootstrap DNS names or the other IP family."""
 
     addrs: tuple[SocketAddr, ...]
     are_bootstrap: bool = False
@@ -195,7 +195,7 @@ Control: TypeAlias = (
 DhtInput: TypeAlias = Datagram | Command | Control
 
 
-# --- effects: what the DHT core returns to its caller --------------------------------------------------
+# --- effects: what the DHT state machine returns to its caller -----------------------------------------
 
 
 class SendDatagram(Struct, frozen=True):
@@ -238,7 +238,10 @@ class WriteReport:
 
     stored: int
     conflicts: int
-    """Number of nodes that reported a CAS mismatch (error 301) or another value with the same seq (302)."""
+    """Number of nodes that reported a write conflict.
+
+    Either the compare-and-swap failed (error 301), or the node has another value with our seq (error 302).
+    """
     not_most_recent: int
     refused: int
     """Number of nodes that rejected the write with an error unrelated to CAS or the sequence number."""
@@ -300,7 +303,7 @@ class NodeIdChanged(Struct, frozen=True):
 
 
 class BootstrapWanted(Struct, frozen=True):
-    """No known node answers: resolve the bootstrap hosts and pass them in by ``AddNodes``."""
+    """No known node answers. The caller should resolve the bootstrap host names and submit ``AddNodes``."""
 
 
 class OtherFamilyHeard(Struct, frozen=True):
@@ -320,6 +323,6 @@ Notice: TypeAlias = (
     | BootstrapWanted
     | OtherFamilyHeard
 )
-"""The notifications that the DHT core returns to its caller."""
+"""The notifications that the DHT state machine returns to its caller."""
 
 DhtEffect: TypeAlias = SendDatagram | Notice

@@ -27,7 +27,7 @@ MAX_CANDIDATES = 200
 MAX_QUESTIONS = 250
 # Use at most this many nodes from one response. The Rust crate mainline sends 20, other implementations 8.
 MAX_NODES_PER_ANSWER = 20
-# Sorts bootstrap nodes, whose ids are not known yet, after all other candidates.
+# Placeholder distance for a bootstrap node, whose id is unknown. It sorts after every real distance.
 _UNKNOWN_DISTANCE = 1 << ID_BITS
 
 
@@ -143,7 +143,7 @@ class Lookup:
         """Whether the look-up found the closest nodes before it reached its query limit."""
         return not self.is_single_query and self.questions < self._goal.max_questions
 
-    # --- candidates ------------------------------------------------------------------------------------
+    # --- adding candidate nodes and choosing which to query --------------------------------------------
 
     def add(self, info: NodeInfo, depth: int = 0) -> None:
         """Add a node to the candidates that this look-up may query, unless it is our own node."""
@@ -206,7 +206,7 @@ class Lookup:
         self.is_done = not blocked and (answered > 0 or not self._has_slow())
         return chosen
 
-    # --- results of queries ----------------------------------------------------------------------------
+    # --- recording responses and timeouts --------------------------------------------------------------
 
     def answered(self, candidate: Candidate, info: NodeInfo, nodes: Iterable[NodeInfo]) -> None:
         """Mark ``candidate`` as having answered, and add the ``nodes`` from its response as new candidates.
@@ -262,13 +262,13 @@ class Lookup:
                     break
         return found
 
-    # --- internal --------------------------------------------------------------------------------------
+    # --- private helpers -------------------------------------------------------------------------------
 
     def _is_enough(self, latest: Candidate, answered: int, regions: set[str]) -> bool:
         """Return whether enough of the closest nodes have answered to satisfy the look-up's ``Goal``.
 
         ``answered`` is the number of these nodes, and ``latest`` is the farthest of them. ``regions``
-        collects their IP regions over successive calls.
+        collects their address blocks (IPv4 /6 or IPv6 /32) over successive calls.
         """
         goal = self._goal
         if goal.regions:

@@ -1,4 +1,4 @@
-"""The DHT core: ``Engine`` with an interface of datagrams instead of messages.
+"""The DHT state machine. It wraps ``Engine`` and adds the encoding and decoding of datagrams.
 
     core = DhtCore(is_v6=False, bootstrap=addrs, rng=rng)
     effects = core.on_deadline(now)                     # starts the bootstrap

@@ -4,8 +4,8 @@ The source address of a query may be forged. Until the address is validated, our
 times the bytes of the query. If the requested item does not fit, we ping the sender and send the item after
 the pong.
 
-Read-only nodes do not answer pings, so we tell them only that the item exists. A read-only sidecar then
-repeats its query with our write token, which validates its address.
+Read-only nodes do not answer pings, so we tell them only that the item exists. If such a node runs our
+implementation, it repeats its query with our write token, which validates its address.
 """
 
 from __future__ import annotations

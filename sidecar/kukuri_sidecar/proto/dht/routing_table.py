@@ -87,7 +87,7 @@ class RoutingTable:
                     return contact
         return None
 
-    # --- updates ---------------------------------------------------------------------------------------
+    # --- adding, updating and removing contacts --------------------------------------------------------
 
     def confirm(self, info: NodeInfo, now: float, rtt_s: float) -> None:
         """Refresh the contact of a node that has answered us, or add the node if there is room."""
@@ -199,7 +199,7 @@ class RoutingTable:
                 return index
         return None
 
-    # --- internal --------------------------------------------------------------------------------------
+    # --- private helpers -------------------------------------------------------------------------------
 
     def _index(self, node_id: DhtNodeId) -> int:
         return shared_bits(self._own_key, key_of(node_id))

@@ -13,7 +13,7 @@ MAX_SAVED_NODES = 200
 
 @dataclass(frozen=True, slots=True)
 class SavedNode:
-    """Our node id and known good nodes, which are queried before any bootstrap host after a restart."""
+    """Our node id and good contacts. After a restart we query these contacts before any bootstrap node."""
 
     node_id: DhtNodeId
     nodes: tuple[NodeInfo, ...]

@@ -129,8 +129,9 @@ class ItemTask:
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
         """Return a follow-up ``get`` if the node has a newer item than we know but sent only its ``seq``.
 
-        This happens in two cases. A sidecar withholds a large value until we prove our address by echoing its
-        token. And every node withholds an item with seq 0, because our first query asks for a seq above 0.
+        This happens in two cases. A node running our implementation withholds a large value until we prove
+        our address by echoing its token. And every node withholds an item with seq 0, because our first query
+        asks for a seq above 0.
         """
         if response.value is not None or response.seq is None:
             return None
@@ -204,9 +205,9 @@ class ValueTask:
         return krpc.Get(self.target)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return a follow-up ``get`` with the token if the answer has a seq but no value.
+        """Return a follow-up ``get`` if the response has a sequence number but no value.
 
-        Such an answer comes from a sidecar that withholds the value until our address is validated.
+        A node running our implementation may withhold the value until we echo its token to prove our address.
         """
         if self._put is not None or response.value is not None or response.seq is None:
             return None

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from kukuri_sidecar.errors import LocalProtocolError
 
 MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-gossip accepts (src/proto.rs:72).
-# Every connected member should receive a message within this time. A member that still lacks the message is
+# A message should reach every connected topic member within this time. A peer that still lacks the message is
 # probably in another partition.
 MIN_PROBE_AGE_S = 3.0
 
@@ -40,8 +40,8 @@ class MembershipConfig:
     # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
     # intervals.
     first_shuffle_s: float = 1.0
-    # Rejoin a topic with a Neighbor message instead of a Join. Peers then treat us as a returning member and
-    # announce the messages that we missed.
+    # Rejoin a topic with a Neighbor message instead of a Join. Peers then know that we were in the topic
+    # before, and announce the messages that we missed.
     return_as_member: bool = True
     # Imitate a quirk of iroh-gossip in simulations: it tracks each Neighbor reply as a pending request, which
     # occupies a neighbor slot.
@@ -117,8 +117,8 @@ class BroadcastConfig:
     # We pick one message per interval of this length, and only its duplicates trigger Prunes. Pruning on
     # concurrent messages, as iroh-gossip does, can split the broadcast tree.
     steer_s: float = 0.5
-    # Replaces ``steer_s`` while we push payloads to all neighbors, lazy ones included. Delivery then hardly
-    # depends on the broadcast tree, so we prune it less often.
+    # Interval between prunings of the broadcast tree while we push payloads to all neighbors. It is longer
+    # than ``steer_s`` because delivery then hardly depends on the tree.
     calm_steer_s: float = 5.0
     # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
@@ -168,12 +168,12 @@ class ProbeConfig:
 
     enabled: bool = True
     interval_s: float = 20.0
-    # A partition probe announces a message at least this old, which every member should have by then.
+    # Minimum age of the message that a partition probe announces. All topic members should have it by then.
     min_age_s: float = MIN_PROBE_AGE_S
     # A partition probe announces no message older than this, because peers soon forget its id.
     max_age_s: float = 80.0
-    # Partition probes need a recent message. An idle topic has none, so it sends a Join to a known member at
-    # this interval instead.
+    # Partition probes need a recent message. In an idle topic we instead send a Join to a known topic member
+    # at this interval.
     quiet_interval_s: float = 60.0
     # A topic without recent messages sends periodic Joins only while it has fewer neighbors than this.
     quiet_neighbors: int = 3

@@ -1,4 +1,4 @@
-"""Inputs and effects of the gossip core, all immutable.
+"""Inputs and effects of the gossip state machine, all immutable.
 
 ``Received``, ``Send`` and ``Delivered`` are created for every message, so they are named tuples: a tuple
 takes 0.23 µs to build, a frozen dataclass 0.41 µs. Tuples of different classes can compare equal, so tell
@@ -26,7 +26,7 @@ class DownReason(StrEnum):
     LOCAL = "local"  # we left the topic
 
 
-# --- inputs ----------------------------------------------------------------------------------------------
+# --- inputs: what the caller passes to the gossip state machine ------------------------------------------
 
 
 class JoinTopic(Struct, frozen=True):
@@ -122,7 +122,7 @@ class PayloadSkipped(Struct, frozen=True):
 
 
 class Withheld(Struct, frozen=True):
-    """A payload was dropped from the send queue to ``peer``, so the core should send an IHave instead."""
+    """The send queue to ``peer`` dropped a payload, so we should announce it with an IHave instead."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -147,7 +147,7 @@ LocalInput: TypeAlias = (
 GossipInput: TypeAlias = Received | LocalInput
 
 
-# --- effects ---------------------------------------------------------------------------------------------
+# --- effects: what the gossip state machine returns to its caller ----------------------------------------
 
 
 class Send(NamedTuple):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
-SAMPLES = 64  # the timeouts are computed from this many recent delays
+SAMPLES = 64  # The Graft timeouts are computed from this many recent delays between IHave and payload.
 # The Graft timeout is a weighted average of the configured and the measured value. The configured value
 # weighs as much as this many samples.
 PRIOR = 32

@@ -246,7 +246,7 @@ class HyParView:
         """Return the peers that have not answered our Neighbor message yet."""
         return tuple(self._pending)
 
-    # --- messages ----------------------------------------------------------------------------------------
+    # --- handling incoming membership messages -----------------------------------------------------------
 
     def received(
         self, sender: EndpointId, message: SwarmMessage, now: float, out: list[GossipEffect]
@@ -395,7 +395,7 @@ class HyParView:
             self.passive.tips[nodes[0].endpoint_id] = None
         self._refill(now, out)
 
-    # --- time --------------------------------------------------------------------------------------------
+    # --- timers: request timeouts and periodic Shuffles --------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
         """Run everything that is due by ``now``."""
@@ -445,7 +445,7 @@ class HyParView:
         message = self._shuffles.shuffle(PeerWithData(self._me, self.own_data), target, self._config)
         out.append(Send((target,), self._topic_id, message))
 
-    # --- views -------------------------------------------------------------------------------------------
+    # --- maintaining the active and passive views --------------------------------------------------------
 
     def _add_active(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> bool:
         """Make ``peer`` a neighbor if it is not one yet; return False when there is no slot for it."""
@@ -553,7 +553,7 @@ class HyParView:
     def _ask_first(self, now: float, skip: EndpointId | None) -> list[EndpointId]:
         """Return the peers that probably have a free neighbor slot.
 
-        Peers whose request we recently refused come first, then peers that other members recommended.
+        Peers whose request we recently refused come first, then peers that were recommended to us.
         """
         named = [peer for peer in reversed(self.passive.tips) if peer not in self.passive.refused]
         likely = dict.fromkeys(self._seeking(now) + named)
@@ -567,7 +567,7 @@ class HyParView:
         other = next((seeker for seeker in self._seeking(now) if seeker != peer), None)
         return None if other is None else PeerWithData(other, self._seekers.take(other))
 
-    # --- outgoing messages -------------------------------------------------------------------------------
+    # --- sending Neighbor and Disconnect messages --------------------------------------------------------
 
     def _request(
         self,
@@ -612,14 +612,14 @@ class HyParView:
     def _send_disconnect(
         self, peer: EndpointId, out: list[GossipEffect], *, alive: bool, first: PeerWithData | None = None
     ) -> None:
-        # Before disconnecting, send the peer a list of other members so that it can replace us. iroh-gossip
-        # does the same (hyparview.rs:363).
+        # Before disconnecting, send the peer a list of other topic members so that it can replace us.
+        # iroh-gossip does the same (hyparview.rs:363).
         count = self._config.shuffle_active + self._config.shuffle_passive
         out.append(Send((peer,), self._topic_id, self._shuffles.reply(peer, count, first=first)))
         out.append(Send((peer,), self._topic_id, Disconnect(alive)))
         out.append(DropPeer(peer, self._topic_id))
 
-    # --- peer data ---------------------------------------------------------------------------------------
+    # --- storing the encoded addresses of peers ----------------------------------------------------------
 
     def _checked(self, data: bytes | None) -> bytes | None:
         return None if data is None or len(data) > self._config.max_peer_data_bytes else data

@@ -1,4 +1,4 @@
-"""Per-peer rate limits and cross-topic counters of the gossip core.
+"""Per-peer rate limits and cross-topic counters of the gossip state machine.
 
 These classes only count; the caller decides what to drop.
 """
@@ -43,7 +43,10 @@ _ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0
 
 
 class GraftAnswers:
-    """Limits the Grafts that we answer for each peer: ``per_s`` per second and ``of_one`` per message."""
+    """Limits how many Grafts we answer for each peer.
+
+    ``per_s`` is the limit per second, and ``of_one`` is the limit per message id.
+    """
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
 

@@ -116,7 +116,8 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
     def start_graft(self, missing: MissingPayload) -> tuple[EndpointId, int] | None:
         """Choose the peer to request a payload from, and count that Graft as in flight.
 
-        Returns the peer and its announced hop count, or None if no announcer can take another Graft.
+        Returns the peer and its announced hop count. Returns None if every peer that announced the payload
+        has reached the limit on unanswered Grafts.
         """
         for peer in missing.sources:
             if (in_flight := self._in_flight.get(peer, 0)) < self._config.max_grafts_per_peer:

@@ -1,6 +1,6 @@
-"""Keeps a new member from fetching messages that were published before it joined.
+"""Keeps us from fetching messages that were published before we joined the topic.
 
-Members announce their cached messages to a new neighbor. These initial IHaves are called an offer.
+Peers announce their cached messages to a new neighbor. These initial IHaves are called an offer.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ OFFER_S = 0.5
 
 
 class Offers(dict[EndpointId, float]):
-    """Filters messages that predate our join out of the first IHaves of new neighbors.
+    """Filters the first IHaves of each new neighbor, to skip messages from before we joined the topic.
 
     Key: a new neighbor. Value: the time at which we stop filtering its IHaves.
 
     We filter only during our first ``past_s`` seconds in the topic; after that, the old messages have left
-    all caches. Pass 0 if members do not announce cached messages.
+    all caches. Pass 0 if peers do not announce cached messages.
     """
 
     __slots__ = ("_entered_at", "_past_s")

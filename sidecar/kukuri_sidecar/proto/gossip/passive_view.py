@@ -27,7 +27,7 @@ class PassiveView:
         self.leaving: dict[EndpointId, None] = {}
         # These peers have refused our Neighbor request since the last shuffle.
         self.refused: dict[EndpointId, None] = {}
-        # Peers that other members recommended as having a free neighbor slot.
+        # Peers that were recommended to us as having a free neighbor slot.
         self.tips: dict[EndpointId, None] = {}
         # Peers evicted from the passive view, oldest first, kept as a fallback. Values are as in ``sources``.
         self._reserve: dict[EndpointId, EndpointId | None] = {}
@@ -55,7 +55,7 @@ class PassiveView:
             told = [p for p, teller in self.sources.items() if teller == source]
             if len(told) >= self.config.max_passive_per_source:
                 evicted.append(self._evict(told))
-        # Private addresses yield None, which exempts them from the per-network limit.
+        # ``network_of`` returns None for private addresses, so the per-network limit does not apply.
         network = network_of(data) if data else None
         if network is not None:
             near = [p for p in self.sources if (d := self._data.get(p)) and network_of(d) == network]

@@ -44,8 +44,8 @@ MAX_ROUND = 0xFFFF
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# Neighbors skip payloads that we normally get from another peer. This special Graft tells them to stop
-# skipping. We send it when we lose a neighbor.
+# This special Graft asks a neighbor to forward all payloads again, including those that we normally get from
+# another peer. We send it after losing a neighbor.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -157,7 +157,7 @@ class PlumTree:
         )
         self.due = inf
 
-    # --- neighbors ---------------------------------------------------------------------------------------
+    # --- adding and removing neighbors -------------------------------------------------------------------
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
         """Add a new neighbor as an eager peer. It receives full payloads until the link is pruned."""
@@ -209,10 +209,10 @@ class PlumTree:
         self._payloads.empty(self._cached)
         self._missing.close()
 
-    # --- messages ----------------------------------------------------------------------------------------
+    # --- publishing, and handling incoming PlumTree messages ---------------------------------------------
 
     def broadcast(self, message_id: MessageId, content: bytes, now: float, out: list[GossipEffect]) -> None:
-        """Publish to the swarm. An id that was seen before is only announced to the neighbors."""
+        """Publish a message to the topic. If we have seen its id before, send only an IHave."""
         self._counters.published += 1
         message = Gossip(message_id, content, 0)
         if self._copies.covers(content) and any(map(self._copies.is_taker, (*self.eager, *self.lazy))):
@@ -345,7 +345,7 @@ class PlumTree:
         self._counters.prunes_received += 1
         self._to_lazy(sender)
 
-    # --- time --------------------------------------------------------------------------------------------
+    # --- timers and resource usage -----------------------------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
         """Run everything that is due by ``now``."""
@@ -377,7 +377,7 @@ class PlumTree:
             "gossip.target_sets": (len(self._targets), MAX_TARGET_SETS),
         }
 
-    # --- eager and lazy ----------------------------------------------------------------------------------
+    # --- choosing eager and lazy neighbors, and forwarding payloads --------------------------------------
 
     def _to_eager(self, peer: EndpointId) -> None:
         if peer in self.lazy:
@@ -386,8 +386,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # Stop filtering old messages out of this peer's IHaves. A peer announces old messages only on a new
-        # link, and a pruned link has already carried payloads.
+        # Stop filtering this peer's IHaves for messages that predate our join. Such IHaves arrive only on a
+        # new link, and this link has already carried payloads.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -420,7 +420,7 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Decide whether this new message replaces ``_steering``, whose duplicates trigger Prunes."""
+        """Decide whether this new message becomes the only one whose duplicates trigger Prunes."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):
@@ -461,7 +461,7 @@ class PlumTree:
         """Forward a new payload to the ``eager`` neighbors and announce it to the ``lazy`` neighbors.
 
         There are two exceptions for small payloads. A lazy neighbor gets the payload itself if it supports
-        that. A neighbor with another source for this publisher gets only a delayed IHave.
+        that. A neighbor that receives this publisher's messages from another peer gets only a delayed IHave.
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -484,7 +484,7 @@ class PlumTree:
             if announcements.due < self.due:
                 self.due = announcements.due
 
-    # --- missing payloads --------------------------------------------------------------------------------
+    # --- requesting missing payloads with Graft ----------------------------------------------------------
 
     def _schedule_first_graft(self, message_id: MessageId, missing: MissingPayload, now: float) -> None:
         config = self._config

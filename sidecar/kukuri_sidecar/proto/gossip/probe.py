@@ -1,9 +1,9 @@
 """Detects and heals partitions of a topic's swarm.
 
 In iroh-gossip a partition never heals, because the nodes on each side fill their views from that side. So we
-periodically send a non-neighbor a probe: an IHave for a message that every member should have by now. A peer
-that requests the message must be in another partition, and we send it the payload and a Join. This works with
-iroh-gossip nodes too, as they answer IHaves from non-neighbors.
+periodically send a non-neighbor a probe: an IHave for a message that every topic member should have by now. A
+peer that requests the message must be in another partition, and we send it the payload and a Join. This works
+with iroh-gossip nodes too, as they answer IHaves from non-neighbors.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 PROBE_ROUND = 1  # Hop count in a probe's IHave; any plausible value will do.
-# One in this many partition probes targets a passive peer. The rest target members outside both views.
+# One in this many partition probes goes to a peer in the passive view. The others go to topic members that
+# are in neither the active nor the passive view.
 KNOWN_EVERY = 4
 # Limit on remembered probes. Few are needed: one is sent every 20 s, and answers come within a second.
 MAX_PROBED = 16
@@ -39,7 +40,7 @@ class _Member:
 
 
 class Probe:
-    """Detects partitions of one topic by periodically probing members that are not our neighbors."""
+    """Detects partitions by periodically probing topic members that are not our neighbors."""
 
     __slots__ = (
         "_config",
@@ -64,7 +65,7 @@ class Probe:
         self._config = config
         self._rng = rng
         self._counters = counters
-        # Former and present neighbors, least recently heard first.
+        # Current and former neighbors, which partition probes may target. The stalest comes first.
         self._members: dict[EndpointId, _Member] = {}
         # Members of the topic that discovery found, oldest first.
         self._discovered: dict[EndpointId, None] = {}
@@ -80,7 +81,7 @@ class Probe:
         self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
-    # --- what happens in the topic -----------------------------------------------------------------------
+    # --- tracking the topic's messages and peers for partition probes ------------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
         """Store a message id for later partition probes. Call this only if ``now >= note_at``."""
@@ -107,7 +108,7 @@ class Probe:
         self._discovered.pop(peer, None)
 
     def discovered(self, peers: Iterable[EndpointId]) -> None:
-        """Add members that discovery found."""
+        """Store newly discovered topic members as targets for partition probes."""
         for peer in peers:
             self._discovered.pop(peer, None)
             self._discovered[peer] = None
@@ -115,7 +116,7 @@ class Probe:
                 del self._discovered[next(iter(self._discovered))]
 
     def lonely(self, now: float) -> None:
-        """Schedule a probe within one second, because we have lost our last neighbor."""
+        """Schedule a partition probe within one second, because we have lost our last neighbor."""
         if self._config.enabled:
             self.due = min(self.due, now + 1.0)
 
@@ -130,8 +131,8 @@ class Probe:
     ) -> bool:
         """Handle a Graft; return whether we should send ``sender`` a Join to heal a partition.
 
-        Our probes announce a message that every member should have. A peer that requests it is probably in
-        another partition.
+        Our probes announce a message that every topic member should have. A peer that requests it is probably
+        in another partition.
         """
         if message_id is None or self._probed.get(sender) != message_id:
             return False
@@ -147,7 +148,7 @@ class Probe:
             "gossip.probed": (len(self._probed), MAX_PROBED),
         }
 
-    # --- time --------------------------------------------------------------------------------------------
+    # --- sending partition probes when the timer fires ---------------------------------------------------
 
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
         """Probe one peer for a partition.
@@ -195,7 +196,7 @@ class Probe:
             out.append(PeerDataLearned(target, member.data))
 
     def _message(self, now: float) -> MessageId | None:
-        """Return the newest message that is old enough to have reached every connected member, if any."""
+        """Return the id of the newest message that should have reached the whole topic by now, if any."""
         config = self._config
         for at, message_id in reversed(self._messages):
             if now >= at + config.min_age_s:

@@ -9,7 +9,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Seekers:
-    """The last ``limit`` peers that we refused as neighbors. Each is forgotten after ``keep_s`` seconds."""
+    """The peers that we recently refused as neighbors. ``limit`` caps their number, ``keep_s`` their age."""
 
     __slots__ = ("_keep_s", "_limit", "_seekers")
 

@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Any
 
-# Other members may remember a message id this much longer than we do, because the message reached them later.
+# Other peers may remember a message id this much longer than we do, because the message reached them later.
 LAG_S = 5.0
 
 
@@ -45,7 +45,7 @@ class SeenIds:
         return bucket is not None and message_id[2:10] in bucket
 
     def is_recent(self, message_id: bytes, now: float) -> bool:
-        """Return whether the id is known, or expired so recently that other members may still know it."""
+        """Return whether the id is known, or expired so recently that other peers may still know it."""
         prefix, part = message_id[0] << 2 | message_id[1] >> 6, message_id[2:10]
         for until, buckets in self._expired:
             if now < until and part in buckets.get(prefix, b""):

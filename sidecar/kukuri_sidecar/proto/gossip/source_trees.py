@@ -1,8 +1,8 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-A publisher's first small message is flooded. If a neighbor sends us a duplicate, it has another source, so we
-skip it for the tree's later messages. A neighbor that depends on us sends no duplicate and stays in the tree.
-The remaining links reach every peer without any control messages.
+A publisher's first small message is flooded. If a neighbor sends us a duplicate, it got the message from
+another peer, so we skip it for the tree's later messages. A neighbor that depends on us sends no duplicate
+and stays in the tree. The remaining links reach every peer without any control messages.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ MAX_TREES = 1_024  # Limit on per-publisher trees over all topics; messages of a
 MESSAGES = 16  # A publisher starts a new tree after this many messages, because neighbors change.
 # A publisher that was idle for this long floods its next message, because its old tree may have broken.
 SILENCE_S = 30.0
-# After a neighbor requests a missing payload, we forward every payload to it for this long. Its usual source
-# may be dropping payloads.
+# After a neighbor requests a missing payload, we forward every payload to it for this long. Its usual
+# upstream peer may be dropping payloads.
 DOUBT_S = 60.0
 
 
@@ -40,7 +40,7 @@ class SourceTrees:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Record that ``sender`` sent us a duplicate, which shows that it has another source.
+        """Record that ``sender`` sent us a duplicate, which shows that another peer also forwards to it.
 
         If the duplicate is the first message of a publisher's tree, we stop forwarding that tree's later
         messages to ``sender``.
@@ -66,7 +66,7 @@ class SourceTrees:
             served.discard(peer)
 
     def doubt(self, peer: EndpointId, now: float) -> None:
-        """Forward every payload to ``peer`` for ``DOUBT_S``, because its other sources failed to deliver."""
+        """Forward every payload to ``peer`` for ``DOUBT_S`` seconds, because it has missed a payload."""
         self.forget(peer)
         self._doubted[peer] = now + DOUBT_S
 

@@ -117,7 +117,7 @@ class GossipCore:
         # Counts messages dropped because we are not in their topic or the sender is blocked.
         self.ignored = 0
 
-    # --- core interface ----------------------------------------------------------------------------------
+    # --- handling events and timers ----------------------------------------------------------------------
 
     def handle(self, event: GossipInput, now: float) -> list[GossipEffect]:
         """Handle one event; return the effects in order."""
@@ -152,7 +152,7 @@ class GossipCore:
         self._next = min(self._next, self._evict_at)
         return out
 
-    # --- queries -----------------------------------------------------------------------------------------
+    # --- read-only accessors -----------------------------------------------------------------------------
 
     def topics(self) -> tuple[TopicId, ...]:
         """Return the joined topics, oldest first."""
@@ -225,7 +225,7 @@ class GossipCore:
         """Return roughly how much memory all cached payloads take."""
         return self._payloads.used_bytes
 
-    # --- internals ---------------------------------------------------------------------------------------
+    # --- private helpers ---------------------------------------------------------------------------------
 
     def _handle_other(self, event: LocalInput, now: float, out: list[GossipEffect]) -> None:
         match event:

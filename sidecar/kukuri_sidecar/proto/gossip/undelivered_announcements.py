@@ -48,7 +48,7 @@ class UndeliveredAnnouncements:
         self._update_due()
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Record that ``peer`` delivered a payload. This matters only while announcements are tracked."""
+        """Record that ``peer`` delivered a payload, so that we do not blame it for earlier IHaves."""
         self._brought_at.pop(peer, None)
         if len(self._brought_at) >= MAX_BRINGERS:
             del self._brought_at[next(iter(self._brought_at))]

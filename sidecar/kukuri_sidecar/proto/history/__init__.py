@@ -1,1 +1,1 @@
-"""Topic history without I/O: the messages that a member keeps, and how neighbours exchange them."""
+"""Stores a topic's past messages and exchanges them with neighbours. This package does no I/O."""

@@ -1,4 +1,4 @@
-"""Stores one topic's verified messages, ordered by position: a key that starts with the timestamp."""
+"""Stores one topic's verified messages in timestamp order. A message's sort key is called its position."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.history import (
 )
 
 MS_PER_HOUR = 3_600_000
-TOMBSTONE = b""  # This replaces the envelope of an evicted message.
+TOMBSTONE = b""  # An evicted message keeps its sort key, with this marker as its content.
 
 
 class Archive:
@@ -78,7 +78,7 @@ class Archive:
         return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
 
     def newest_first(self, before: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (position, envelope) of all messages, or of those older than ``before``."""
+        """Yield (sort key, signed message) pairs, newest first, starting below ``before`` if it is set."""
         end = len(self._kept) if before is None else bisect_left(self._kept, before)
         for position in reversed(self._kept[:end]):
             yield position, self.rows[position]
@@ -97,7 +97,10 @@ class Archive:
         return tuple(ranges[:MAX_RANGES])
 
     def missing(self, request: HistoryRequest) -> Iterator[bytes]:
-        """Yield the sort keys of the messages that the requester lacks, newest first, up to its limits."""
+        """Yield the sort keys of the messages that the requester lacks, newest first.
+
+        Stops at the request's limits on message count and total size.
+        """
         held, count, size = sorted(request.held), 0, 0
         for position, content in self.newest_first():
             if time_of(position) > request.until_ms or len(content) > request.max_envelope_bytes:

@@ -1,7 +1,8 @@
 """Decides when to offer, request and send the history of one topic.
 
-A member offers its history to each new neighbour, and again when it has fetched messages from another one.
-Offers are answered with requests, one neighbour at a time, so that each message is transferred once.
+An offer tells a neighbour that we store past messages. We send one to each new neighbour, and repeat it after
+fetching new messages from another peer. When we receive offers, we request history from one neighbour at a
+time, so that each message is transferred once.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryR
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 PAGE_BYTES = 3_500  # Pages are small, so that a live message never waits behind more than three packets.
-REPEAT_S = 1.0  # Offers, requests and responses each go to a neighbour at most once per this interval.
+REPEAT_S = 1.0  # Minimum time between two history offers, requests or responses to one neighbour.
 # We request history from each neighbour at this interval, to recover messages that gossip missed.
 REFRESH_S = 300.0
 SILENCE_S = 5.0  # A history request may be retried after this long without a response.
@@ -48,17 +49,17 @@ class _Partner:
 
 @dataclass(slots=True)
 class HistoryExchange:
-    """Syncs one topic's history with its neighbours. Messages from other peers are ignored."""
+    """Exchanges one topic's past messages with our neighbours in that topic, and ignores other peers."""
 
     topic_id: TopicId
     archive: Archive
     rng: Rng
     ahead_ms: int  # A message's timestamp may be this far ahead of our clock.
-    largest_bytes: int = 0  # The size of the largest envelope that we accept.
+    largest_bytes: int = 0  # The size of the largest signed message that we accept.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Start or restart exchanging history with a neighbour, beginning with our offer."""
+        """Start or restart the history sync with ``peer``. We first tell it that we store past messages."""
         self.partners[peer] = _Partner(offer_at=now)
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -66,7 +67,7 @@ class HistoryExchange:
         self.partners.pop(peer, None)
 
     def on_offer(self, peer: EndpointId, now: float) -> None:
-        """Schedule a request to a neighbour that may have messages for us."""
+        """Schedule a history request to ``peer``, which has told us that it stores past messages."""
         if partner := self.partners.get(peer):
             partner.request_at = min(partner.request_at, max(now, partner.requested_at + REPEAT_S))
 
@@ -102,7 +103,7 @@ class HistoryExchange:
         return fresh
 
     def deadline(self) -> float:
-        """Return when ``poll`` should next run. The time is in the past if congestion delays a send."""
+        """Return when ``poll`` should next run. A send that is blocked by congestion stays overdue."""
         times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
         return min(times, default=inf)
 
@@ -113,7 +114,7 @@ class HistoryExchange:
 
         A message of None tells the caller to announce that we have history.
         """
-        # Start with the neighbour to which our request is most overdue, so that no neighbour is starved.
+        # Visit the neighbours in order of their request deadlines, so that none is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
             if now >= partner.offer_at and may_send(peer):
                 partner.offer_at = inf

@@ -1,4 +1,4 @@
-"""How much of a topic's history a member keeps."""
+"""Limits on the past messages that we store for a topic."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ MAX_EXTRA_DELAYS = 10
 REPEAT_S = 0.25
 # Duration of an endpoint lookup. All mDNS queries that we send during this time ask for that endpoint.
 WANTED_S = 3.0
-REST_S = 40.0  # The query interval backs off up to this value, which is a third of our record's TTL.
+REST_S = 40.0  # The query interval backs off up to this value, a third of our mDNS record's TTL.
 MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess messages are dropped unparsed.
 MESSAGES_BURST = 64.0
 
@@ -72,12 +72,12 @@ class Look(Struct, frozen=True):
     Use it to look up an endpoint, or after a network change.
     """
 
-    # The endpoint to look up. A sidecar never suppresses its answer to a query that names it.
+    # The endpoint to look up. If it runs our implementation, it answers even if other nodes already have.
     wanted: EndpointId | None = None
 
 
 class Introduce(Struct, frozen=True):
-    """Announce our record without waiting for a query, because a new node may need it."""
+    """Announce our mDNS record without waiting for a query, because a new node may need it."""
 
 
 class SendMulticast(Struct, frozen=True):
@@ -227,8 +227,8 @@ class LocalCore:
         out: list[LocalEffect] = []
         for record in message.records:
             if record.endpoint_id == self._own_id:
-                # Skip our own record. We receive it because multicast loopback is enabled for the sake of
-                # other sidecars on this machine.
+                # Skip our own mDNS record. It reaches us through multicast loopback, which we enable so that
+                # nodes on the same machine can find each other.
                 continue
             self._heard[record.endpoint_id] = None
             self._wanted.pop(record.endpoint_id, None)

@@ -51,7 +51,7 @@ MAX_CRYPTO_BYTES = 64 << 10
 MAX_CRYPTO_RANGES = 64
 TOKEN_BYTES = 16  # Length of a stateless reset token (RFC 9000 section 10.3).
 STREAM_END = 0x01  # RFC 9000 section 19.8: the FIN bit in the type of a STREAM frame
-MAX_SIZES = 64  # ``acked`` can still report the acknowledged byte count of this many ended streams.
+MAX_SIZES = 64  # We remember the acknowledged byte count of this many ended streams.
 
 
 # After the handshake, these empty placeholders replace a connection's Initial and Handshake keys and buffers.
@@ -89,7 +89,7 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # How long the peer's latest ACK kept our oldest outstanding packet waiting, not counting the RTT.
+        # The peer's latest ACK delay, measured from the arrival of our oldest unacknowledged packet.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
@@ -113,7 +113,7 @@ class BoundedConnection(QuicConnection):
             first = self._host_cids[0]
             first.stateless_reset_token = self._reset_token(first.cid)
 
-    # --- Identity ----------------------------------------------------------------------------------------
+    # --- peer identity and handshake state ---------------------------------------------------------------
 
     @property
     def proven_peer(self) -> EndpointId | None:
@@ -189,7 +189,7 @@ class BoundedConnection(QuicConnection):
         ids = [self._peer_cid, *self._peer_cid_available]
         return [cid.stateless_reset_token for cid in ids if cid.stateless_reset_token]
 
-    # --- closing --------------------------------------------------------------------------------------------
+    # --- inspecting a closing or closed connection ----------------------------------------------------------
 
     @property
     def close_event(self) -> ConnectionTerminated | None:
@@ -269,7 +269,7 @@ class BoundedConnection(QuicConnection):
         """Return whether ``next_event`` has an event."""
         return bool(self._events)
 
-    # --- receiving -----------------------------------------------------------------------------------------
+    # --- receiving data and granting flow control credit ---------------------------------------------------
 
     def receive_run(self, run: Sequence[bytes], addr: Any, now: float) -> None:
         """Handle successive datagrams from one address."""
@@ -368,7 +368,7 @@ class BoundedConnection(QuicConnection):
         if len(self._ended) > self._limits.max_unread_streams:
             self.close(QuicErrorCode.INTERNAL_ERROR, frame_type=0, reason_phrase="too many unread streams")
 
-    # --- sending -------------------------------------------------------------------------------------------
+    # --- sending stream data -------------------------------------------------------------------------------
 
     def open_uni(self) -> int:
         """Open a unidirectional stream and return its id. Raises LimitReached at the peer's stream limit."""

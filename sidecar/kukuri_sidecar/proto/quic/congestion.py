@@ -154,7 +154,8 @@ class BandwidthModel(QuicCongestionControl):
         best = max(self._bandwidths)
         chance_loss = min(self._losses, default=0.0)
         # An application-limited round underestimates the bandwidth, so it must not shrink the window or end
-        # start-up. The exception is a round with more than random loss, which indicates congestion.
+        # start-up. The exception is a round whose loss exceeds the random loss rate, which indicates
+        # congestion.
         is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:

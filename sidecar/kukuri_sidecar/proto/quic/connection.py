@@ -165,7 +165,7 @@ class ConnectionCore:
             paths.follow(address)
 
     def collect(self, now: float) -> None:
-        """Convert aioquic's events into events of the endpoint."""
+        """Convert aioquic's events into our own event types and queue them for the application."""
         quic = self._quic
         out = self._table.events if self.phase is Phase.LIVE else self._held
         while quic.has_events:
@@ -389,7 +389,7 @@ class ConnectionCore:
 
     @property
     def address(self) -> Address:
-        """The peer's current address. Until a dial has chosen one, this is its first candidate address."""
+        """The peer's current address, or the first candidate address if the dial has not chosen one yet."""
         return self._paths.address
 
     @property
@@ -436,7 +436,7 @@ class ConnectionCore:
 
     @property
     def answer_delay_s(self) -> float:
-        """How long the peer's latest ACK kept our oldest outstanding packet waiting, excluding the RTT."""
+        """The peer's latest ACK delay, measured from the arrival of our oldest unacknowledged packet."""
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
@@ -535,7 +535,7 @@ class ConnectionCore:
         code = int(QuicErrorCode.CONNECTION_REFUSED)
         self._close(ConnectionLost(code, reason, by_peer=False, kind=LossKind.LOCAL, is_transport=True))
 
-    # --- internals -----------------------------------------------------------------------------------------
+    # --- private helpers -----------------------------------------------------------------------------------
 
     def _close(self, lost: ConnectionLost) -> None:
         if self.is_closed:

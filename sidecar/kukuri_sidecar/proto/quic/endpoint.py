@@ -76,7 +76,7 @@ class EndpointCore:
         # Cache of client configurations, keyed by ALPN. It stays small because we dial only a few protocols.
         self._clients: dict[str, QuicConfiguration] = {}
 
-    # --- input ---------------------------------------------------------------------------------------------
+    # --- handling incoming datagrams, timers and dial requests ---------------------------------------------
 
     def receive(self, batch: Iterable[Datagram], now: float) -> None:
         """Handle datagrams with their source addresses; never raises."""
@@ -184,7 +184,7 @@ class EndpointCore:
         for connection in list(self._table.dials):
             connection.unreachable(address)
 
-    # --- output --------------------------------------------------------------------------------------------
+    # --- outgoing datagrams, events and status for the caller ----------------------------------------------
 
     @property
     def needs_transmit(self) -> bool:
@@ -250,7 +250,7 @@ class EndpointCore:
         """Return the earliest timer deadline of any connection. Scanning 50 connections takes 3 us."""
         return min((connection.due for connection in self.connections), default=inf)
 
-    # --- internals -----------------------------------------------------------------------------------------
+    # --- private helpers -----------------------------------------------------------------------------------
 
     def _on_unknown_cid(self, data: bytes, address: Address, now: float) -> ConnectionCore | None:
         """Handle a datagram with an unknown connection id; return the connection that it opens, if any."""

@@ -114,8 +114,8 @@ class FastReceive(MultipathConnection):
     def acknowledge_late(self) -> None:
         """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
 
-        We delay ACKs for only a few packets. A peer that runs this program has a larger minimum congestion
-        window, so it never stalls.
+        The delay applies only while a few packets are unacknowledged. It cannot stall a peer that runs our
+        implementation, whose congestion window always has room for more packets.
         """
         super().acknowledge_late()
         self._full_bytes = inf

@@ -20,7 +20,7 @@ class QuicLimits:
     max_relayed: int = 25
     # Limit on concurrent dials. It leaves headroom, because the node schedules only 8 dials at a time.
     max_dials: int = 16
-    # Limit on the addresses that one dial tries, enough for 8 from each of four discovery sources.
+    # Limit on the addresses that one dial tries, enough for 8 from each of four discovery mechanisms.
     max_candidates: int = 32
 
     max_half_open: int = 32  # Limit on unfinished inbound handshakes, each of which takes 70-80 KiB.
@@ -45,7 +45,7 @@ class QuicLimits:
     dead_after_s: float = 15.0
     # Interval between keep-alive pings, randomised by up to 20 %. It equals iroh's HEARTBEAT_INTERVAL.
     keep_alive_s: float = 5.0
-    # ACK delay under load. It takes a quarter less CPU time per message than aioquic's default of 1 ms.
+    # ACK delay under load. Compared with aioquic's default of 1 ms, it saves 25 % of CPU time per message.
     ack_delay_s: float = 0.005
     # ACK delay while only a few packets arrive. It stays below the max_ack_delay of 25 ms that peers expect.
     lone_ack_s: float = 0.02

@@ -31,7 +31,7 @@ class PathManager:
 
     @property
     def address(self) -> Address:
-        """The peer's current address. Until a dial has chosen one, this is its first candidate address."""
+        """The peer's current address, or the first candidate address if the dial has not chosen one yet."""
         if self.dial is None:
             return cast("Address", self._quic.get_peer_address())
         return self.dial.selected or (self.dial.candidates or self.dial.tried)[0]
@@ -71,7 +71,10 @@ class PathManager:
         return self.responder is not None and self.dial.drop(self.responder)
 
     def follow(self, address: Address) -> None:
-        """Migrate to ``address`` if we are trying it out. The peer's newest packet must come from there."""
+        """Migrate to ``address`` if it is a path that we are probing.
+
+        Pass the source address of the peer's latest packet.
+        """
         if self.dial is not None and self.dial.move(address):
             self._quic.path_changed()
 

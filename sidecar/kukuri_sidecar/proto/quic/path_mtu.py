@@ -48,5 +48,5 @@ class PathMtu:
 
     @property
     def black_hole_at(self) -> float:
-        """Number of consecutive probe timeouts after which the MTU falls back to the base size."""
+        """Number of consecutive PTOs after which the MTU falls back to the base size."""
         return BLACK_HOLE_PROBES if self.size > self.base else inf

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from math import inf
 
-# Time between batches; the timers round it up to 5 ms. A 4 ms interval cost a busy node a sixth more CPU.
+# Interval between batched sends, which our timers round up to 5 ms. With 4 ms, a busy node used one sixth
+# more CPU time.
 BATCH_INTERVAL_S = 0.0045
 # Batching is worth its delay only if we send on at least this many connections at once.
 MIN_BATCHED_CONNECTIONS = 3
@@ -25,7 +26,10 @@ class SendBatcher:
         self.at = self._crowded_at = -inf
 
     def sent(self, flights: int, now: float) -> bool:
-        """Record that we just sent on ``flights`` connections; return whether batching starts now."""
+        """Record a transmit, and return whether batching starts now.
+
+        ``flights`` is the number of connections that sent datagrams.
+        """
         if flights < MIN_BATCHED_CONNECTIONS:
             return False
         begins = not self.is_on and now < self._crowded_at + BATCH_INTERVAL_S

@@ -17,8 +17,8 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-# When a client leaves, the relay notifies the peers that it sent datagrams to. This is the limit on such
-# peers per client.
+# The relay remembers at most this many datagram recipients per client. It notifies them when the client
+# disconnects.
 MAX_PARTNERS = 1_024
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}
