@@ -13,7 +13,8 @@ from msgspec import Meta, Struct
 
 API_VERSION = 1
 PAGE_LIMIT = 64
-# Limit on a pasted ticket, id or address. Four times the longest ticket leaves room for what pasting adds.
+# Maximum length of a pasted ticket, id or address. It is four times the longest ticket, to allow for extra
+# characters such as white space and quotes.
 MAX_PEER_TEXT_CHARS = 16_384
 MAX_TIMEOUT_MS = 300_000  # the longest timeout that an RPC request may ask for
 

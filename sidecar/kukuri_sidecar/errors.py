@@ -76,7 +76,7 @@ class SidecarError(Exception):
         return self
 
 
-# --- JSON-RPC ------------------------------------------------------------------------------------------
+# --- Errors of the JSON-RPC protocol -------------------------------------------------------------------
 
 
 class ParseError(SidecarError):
@@ -109,7 +109,7 @@ class InternalError(SidecarError):
     kind, code = "internal_error", -32603
 
 
-# --- 10xx: process and profile -------------------------------------------------------------------------
+# --- Error codes 10xx: the process and its profile folder ----------------------------------------------
 
 
 class NotInitialized(SidecarError):
@@ -190,7 +190,7 @@ class HostIdentity(SidecarError):
     kind, code = "host_identity", 1012
 
 
-# --- 11xx: peers ---------------------------------------------------------------------------------------
+# --- Error codes 11xx: peers ---------------------------------------------------------------------------
 
 
 class InvalidPeer(SidecarError):
@@ -284,7 +284,7 @@ class DnsFailure(TransportError):
     kind, code, retryable = "dns_failure", 1207, True
 
 
-# --- 13xx: topics --------------------------------------------------------------------------------------
+# --- Error codes 13xx: gossip topics -------------------------------------------------------------------
 
 
 class UnknownTopic(SidecarError):
@@ -320,7 +320,7 @@ class DuplicateMessage(SidecarError):
     kind, code = "duplicate_message", 1304
 
 
-# --- 14xx: limits --------------------------------------------------------------------------------------
+# --- Error codes 14xx: rate and resource limits --------------------------------------------------------
 
 
 class LimitReached(SidecarError):

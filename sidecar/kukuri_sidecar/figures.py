@@ -30,7 +30,7 @@ def by(label: str, text: str) -> Meta:
     return Meta(description=text, extra={"label": label})
 
 
-# --- Metrics ---------------------------------------------------------------------------------------------
+# --- Structs that hold the node's metrics ----------------------------------------------------------------
 
 
 class Latency(Struct):
@@ -237,7 +237,7 @@ class Figures(Struct):
     ]
 
 
-# --- Health ----------------------------------------------------------------------------------------------
+# --- Structs that describe the node's health -------------------------------------------------------------
 
 State = Literal["disabled", "idle", "starting", "ok", "degraded", "failed"]
 Overall = Literal["ok", "degraded", "down"]

@@ -27,7 +27,10 @@ class ModuleArchive(Protocol):
 
 
 def keep_open() -> None:
-    """Open the code files of the frozen program. Does nothing when the program runs from sources."""
+    """Keep a PyInstaller build's code files open, so that imports survive an update of the program.
+
+    Does nothing when the program runs from source.
+    """
     if hasattr(sys, "_MEIPASS"):
         finder = OriginalCodeFinder(sys._MEIPASS, sys.modules["pyimod02_importers"].pyz_archive)
         sys.meta_path.insert(sys.meta_path.index(PathFinder), finder)
@@ -51,7 +54,7 @@ def _remove_copy() -> None:
 
 
 class OriginalCodeFinder:
-    """Import hook that finds the modules of the version that was started."""
+    """Import hook that keeps loading the running version's modules after an update replaces its files."""
 
     def __init__(self, folder: str, archive: ModuleArchive) -> None:
         self._folder = folder
@@ -63,8 +66,8 @@ class OriginalCodeFinder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, _target: object = None, /
     ) -> ModuleSpec | None:
-        """Find a module in the temporary copy, or return None to leave the import to PyInstaller."""
-        # Python holds its global import lock here, so only one thread makes the copy.
+        """Find a module in our copy of the original program files. None leaves the import to PyInstaller."""
+        # No lock is needed: Python holds its global import lock while it calls this method.
         if self.copy is None and any(map(_is_replaced, self._files_of(name))):
             self.copy = self._make_copy()
         if self.copy is None or name in self._archive.toc:
@@ -81,7 +84,8 @@ class OriginalCodeFinder:
         return [file for path, file in self._libraries.items() if stem in path or path.endswith(".zip")]
 
     def _make_copy(self) -> str:
-        # tempfile and shutil cannot be used here, because importing them needs the copy.
+        # Avoid tempfile and shutil: an update has replaced our program files, so we cannot import modules
+        # until this method has copied the originals.
         temporary = os.environ.get("TMPDIR") or os.environ.get("TEMP") or "/tmp"  # noqa: S108
         copy = os.path.join(temporary, f"kukuri-sidecar-{os.urandom(8).hex()}")
         os.mkdir(copy, 0o700)

@@ -35,7 +35,7 @@ DEFAULT_PUTS_PER_S = 10
 
 
 def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare the arguments of ``serve``."""
+    """Add the ``serve`` command and its subcommands to the argument parser."""
     modes = commands.add_parser("serve", help="serve a network instead of a host").add_subparsers(
         dest="mode", required=True
     )

@@ -30,7 +30,7 @@ class ConnectionUser(Protocol):
         """
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
-        """Handle STOP_SENDING of the peer; further sends on the stream are dropped."""
+        """Handle the peer's STOP_SENDING frame. Further data sent on the stream is dropped."""
 
     def progressed(self, connection: Connection) -> None:
         """React to the peer acknowledging stream data, which may have reduced ``connection.backlog()``."""
@@ -40,7 +40,7 @@ class ConnectionUser(Protocol):
 
 
 class Driver(Protocol):
-    """What a connection needs from its endpoint."""
+    """The methods of the QUIC endpoint that a connection calls."""
 
     def wake(self) -> None:
         """Schedule pending packets to be sent at the end of this event loop iteration."""

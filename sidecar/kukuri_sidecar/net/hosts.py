@@ -23,8 +23,8 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
 RESOLVE_TIMEOUT_S = 3.0  # same as the default of the configuration field dns.timeout_ms
 MAX_ADDRESSES_PER_NAME = 8
-# Timeout for the fallback DNS servers. Added to ``RESOLVE_TIMEOUT_S``, it must stay below the HTTP client's 5
-# s connect timeout.
+# Timeout for the fallback DNS servers. The sum of this value and ``RESOLVE_TIMEOUT_S`` must stay below the
+# HTTP client's connect timeout of 5 s.
 FALLBACK_TIMEOUT_S = 1.5
 PRIVATE_SUFFIXES = (
     ".local",

@@ -155,7 +155,7 @@ class QuicEndpoint:
         self._is_pumping = False
         self._is_closing = False
 
-    # --- public interface ----------------------------------------------------------------------------------
+    # --- Public methods of the QUIC endpoint ---------------------------------------------------------------
 
     @property
     def bound(self) -> tuple[SocketAddr, ...]:
@@ -345,7 +345,7 @@ class QuicEndpoint:
             while self._core.needs_transmit:
                 await checkpoint()
 
-    # --- event loop ----------------------------------------------------------------------------------------
+    # --- Methods that process datagrams, timers and connection events --------------------------------------
 
     def _running(self) -> UdpSockets:
         if self._is_closing:

@@ -40,7 +40,7 @@ class RouterRefuses(Exception):
 
 
 class UpnpRouter:
-    """A UPnP router that can map ports; create it by ``find``."""
+    """A UPnP router that can map ports. Use ``find`` to get an instance."""
 
     def __init__(self, services: Sequence[upnp.UpnpService], own_host: str) -> None:
         self._services = services

@@ -43,11 +43,11 @@ async def find_key(pow_bits: int) -> SecretKey:
 
 
 async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> Node:
-    """Shut the node down and return its successor with another identity; the caller has to ``run`` it.
+    """Shut the node down and return a new node with the key ``secret``. The caller must ``run`` it.
 
-    The successor keeps topics, per-peer settings, known addresses, providers and configuration. Raises
-    HostIdentity if the application supplied the key, and StorageError if the new key cannot be written; in
-    both cases the old node keeps running.
+    The new node keeps the topics, per-peer settings, known addresses, configuration and the application's
+    discovery backends. Raises HostIdentity if the application supplied the key, and StorageError if the new
+    key cannot be written. In both cases the old node keeps running.
     """
     require_own_key(node)
     async with node.live_config.lock:

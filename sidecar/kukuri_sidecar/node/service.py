@@ -74,7 +74,7 @@ class Signal(Generic[_P]):
         self._listeners: list[Callable[_P, None]] = []
 
     def connect(self, listener: Callable[_P, None]) -> None:
-        """Call ``listener`` whenever the signal is called."""
+        """Register ``listener`` to be called each time this signal fires."""
         self._listeners.append(listener)
 
     def __call__(self, *args: _P.args, **kwargs: _P.kwargs) -> None:

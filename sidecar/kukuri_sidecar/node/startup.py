@@ -38,14 +38,17 @@ class NodeOptions:
 
 
 def open_profile(options: NodeOptions) -> Profile | None:
-    """Open the profile that the options select, if any. Blocks and raises as ``Profile.open``."""
+    """Open the profile folder that ``options`` selects, if any.
+
+    Performs blocking I/O. Raises ProfileInUse or StorageError.
+    """
     if options.data_dir:
         return Profile.open(options.data_dir)
     return open_default(options.client_name, has_key=options.secret_key_seed is not None)
 
 
 def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
-    """Check the configuration, load the identity and the saved state.
+    """Validate the configuration, then load the secret key and the saved state.
 
     Blocks on the disk when there is a profile. Raises InvalidConfig, IdentityCorrupt or StorageError.
     """

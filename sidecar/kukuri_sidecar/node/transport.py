@@ -102,7 +102,7 @@ class Transport(Service):
         return self.endpoint.fill() | self.relays.fill()
 
     def observable(self) -> Sequence[str]:
-        """Return a line of the privacy report for each relay that we use or may choose as our home relay."""
+        """Describe what each current or candidate relay can learn about us, for the privacy report."""
         urls = distinct_relays([*home_relays(self._config), *self.relays.urls])
         return [f"{url} sees our IP address and whom we reach through it" for url in urls]
 

@@ -259,7 +259,7 @@ class Feed:
 
 
 class _State:
-    """Throttles the events of one node, peer or topic. The latest ``event`` waits until time ``free_at``."""
+    """Throttles events about one node, peer or topic: the newest event is held until time ``free_at``."""
 
     __slots__ = ("event", "free_at", "ts_ms")
 

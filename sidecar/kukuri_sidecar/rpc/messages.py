@@ -128,7 +128,8 @@ def _plain(value: object) -> object:
     return value.hex() if isinstance(value, bytes) else str(value)
 
 
-def _check(members: Iterable[Any], depth: int) -> None:  # the members are arbitrary JSON values
+# ``members`` is typed Any because it holds arbitrary JSON values.
+def _check(members: Iterable[Any], depth: int) -> None:
     """Reject deep nesting and huge integers, because msgspec accepts both.
 
     This runs on every message and takes 0.2 us for a flat one. It compares types with ``is``, which is faster

@@ -147,7 +147,7 @@ def reference(document: Mapping[str, Json], docs: Mapping[str, str], transcripts
     return "\n".join(lines) + "\n" + _TAIL
 
 
-# --- Methods -----------------------------------------------------------------------------------------------
+# --- Functions that render the documentation of RPC methods ------------------------------------------------
 
 
 def _overview(document: Mapping[str, Json]) -> Iterator[str]:
@@ -207,7 +207,7 @@ def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
     return out
 
 
-# --- Tables ------------------------------------------------------------------------------------------------
+# --- Functions that render struct fields as Markdown tables ------------------------------------------------
 
 
 def _rows(shape: Json, schemas: Json, before: str = "") -> Iterator[tuple[str, str, str, str]]:
@@ -265,7 +265,7 @@ def _default(about: Json) -> str:
     return f"`{json.dumps(about.get('default'), ensure_ascii=False)}`"
 
 
-# --- Errors and configuration ------------------------------------------------------------------------------
+# --- Functions that render the documentation of errors and configuration fields ----------------------------
 
 
 def _errors(document: Mapping[str, Json]) -> Iterator[str]:
@@ -320,7 +320,7 @@ def _config_fields(
             yield before + name, {"default": defaults.get(name), **about}
 
 
-# --- Text --------------------------------------------------------------------------------------------------
+# --- Helpers that format Markdown text ---------------------------------------------------------------------
 
 
 def _paragraphs(text: str) -> Iterator[str]:

@@ -158,7 +158,7 @@ def stale(directory: Path) -> list[str]:
     return [name for name, content in files(directory).items() if _read(directory / name) != content]
 
 
-# --- OpenRPC -----------------------------------------------------------------------------------------------
+# --- Helpers that build the OpenRPC document ---------------------------------------------------------------
 
 
 def _schemas() -> Json:

@@ -37,7 +37,7 @@ class Backlog:
 
     @contextmanager
     def following(self, show: Callable[[], None]) -> Iterator[None]:
-        """Call ``show`` now, and again from a background thread after each history transfer.
+        """Call ``show`` now, and from a background thread after peers transfer missed messages to us.
 
         If the ``with`` block exits during a transfer, ``show`` is called one last time.
         """

@@ -1,4 +1,7 @@
-"""The ``chat`` command. It understands plain text and the JSON messages of the chat in host-example/node."""
+"""The ``chat`` command, which sends and prints the messages of one gossip topic.
+
+It accepts plain text, and also the JSON messages of the example chat in host-example/node.
+"""
 
 from __future__ import annotations
 
@@ -38,14 +41,16 @@ class Chat:
 
             self.editor = LineEditor()
         self._screen = console()
-        # The sidecar drops messages by their age and this list by their arrival, so the list is longer.
+        # Remember more ids than the history holds messages. The history evicts by message age, but this deque
+        # evicts by arrival order, so equal sizes could make us print a message twice.
         self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
         self._printing = threading.Lock()
-        # Without this lock, a line just typed could be read from the history before its id is known.
+        # This lock blocks history reads until a publish call has returned its message id. Otherwise we could
+        # find our own message in the history and print it again.
         self._publishing = threading.Lock()
 
     def on_event(self, event: Json) -> None:
-        """Show an event."""
+        """Print an event from the sidecar, and update the delivery status of our messages."""
         self.outbox.on_event(event)
         with self._printing:
             self._show_event(event)
@@ -90,7 +95,7 @@ class Chat:
 
     @contextmanager
     def reading(self) -> Iterator[Iterator[str]]:
-        """Provide the typed or piped lines. Warn if nobody comes while we are reading them."""
+        """Yield an iterator over the input lines. Warn if no peer joins the topic within DELIVERY_S."""
         timer = threading.Timer(DELIVERY_S, self.outbox.warn_if_alone)
         timer.start()
         try:
@@ -144,7 +149,8 @@ def run(arguments: argparse.Namespace) -> int:
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
-        # History is optional because it needs mode signed, which rejects the messages of a plain chat.
+        # History is opt-in, because it requires signed messages. A topic in "signed" mode rejects messages
+        # from peers that chat without --history.
         options = {"mode": "signed", "history": HISTORY} if arguments.history else {}
         topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
             "topic_id"

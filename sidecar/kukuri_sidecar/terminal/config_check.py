@@ -1,4 +1,4 @@
-"""Reads the configuration before a command starts its node, so that a mistake sends no packet."""
+"""Validates the configuration before a command starts its node, so that a typo causes no network traffic."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
 
 
 def temporary_config(arguments: argparse.Namespace) -> Layer:
-    """Return the profile's configuration with free ports, for a node that runs without the profile.
+    """Return the profile's configuration for a temporary node, with the bind ports set to 0 (any port).
 
     Raises UnusableInput if the configuration is invalid.
     """

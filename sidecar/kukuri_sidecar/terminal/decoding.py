@@ -1,4 +1,7 @@
-"""Decodes piped lines and command-line arguments: by byte order mark, else as UTF-8, else by the locale."""
+"""Decodes piped input and command-line arguments.
+
+A byte order mark selects the encoding. Without a mark, we try UTF-8 and then the locale's encoding.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from io import IncrementalNewlineDecoder
 from itertools import chain
 
-# UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
+# UTF-32 must be tested first, because the UTF-32LE byte order mark starts with the UTF-16LE mark.
 BOMS = {
     codecs.BOM_UTF32_LE: "utf-32",
     codecs.BOM_UTF32_BE: "utf-32",
@@ -47,7 +50,10 @@ def legacy_encoding() -> str | None:
 
 
 def decode_text(text: str, label: str) -> str:
-    """Decode ``text`` again by the locale if it was not UTF-8. Raises UnusableInput, naming ``label``."""
+    """Return ``text``, decoded again with the locale's encoding if its bytes were not valid UTF-8.
+
+    Raises UnusableInput if that fails too. ``label`` names the input in the error message.
+    """
     if not UNDECODED.search(text):
         return text
     encoding = legacy_encoding()

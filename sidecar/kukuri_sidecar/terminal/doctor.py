@@ -122,7 +122,7 @@ def _start_error(error: RpcError) -> Json:
     return {"id": check, "status": "fail", "evidence": evidence, "advice_id": advice_id, "advice": advice}
 
 
-# --- output ----------------------------------------------------------------------------------------------
+# --- Functions that print progress and check results -----------------------------------------------------
 
 
 def _progress(results: Mapping[str, Json], turning: Spinner) -> Group:

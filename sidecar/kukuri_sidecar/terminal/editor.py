@@ -25,7 +25,8 @@ class LineEditor:
     """
 
     def __init__(self) -> None:
-        # Only menus need cursor position reports, and terminals that do not answer them cause a delay.
+        # Disable cursor position requests, which cause a delay on terminals that do not reply. Only
+        # completion menus need them, and we show none.
         os.environ["PROMPT_TOOLKIT_NO_CPR"] = "1"
         prompt = PROMPT if PROMPT.encode(sys.stdout.encoding, "ignore") else "> "
         self._session: PromptSession[str] = PromptSession(prompt, enable_suspend=True)

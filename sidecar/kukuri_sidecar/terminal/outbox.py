@@ -1,4 +1,4 @@
-"""Tracks whether the lines that ``chat`` sends are delivered, and explains why not."""
+"""Tracks the delivery of the messages that ``chat`` sends, and explains failures to the user."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NOBODY = (
     f"nobody else came within {DELIVERY_S:.0f} s; compare the topic id with your friend's, "
     "add --peer, or run `kukuri-sidecar doctor`"
 )
-# Key: a state of the event ``topic.published``. Value: the cause that we print.
+# Key: the delivery state in a ``topic.published`` event. Value: the explanation for the user.
 CAUSES = {
     "expired": f"nobody confirmed receipt within {DELIVERY_S:.0f} s",
     "refused": "the other members' clocks differ from yours; run `kukuri-sidecar doctor`",
@@ -22,7 +22,7 @@ CAUSES = {
 
 
 class ChatOutbox:
-    """Calls ``warn`` with a sentence when lines are lost. ``has_loss`` is True from then on."""
+    """Tracks the delivery of chat messages. On a failure, it calls ``warn`` and sets ``has_loss``."""
 
     def __init__(self, warn: Callable[[str], None]) -> None:
         self.has_loss = False
@@ -46,7 +46,7 @@ class ChatOutbox:
                     self._sent.discard(event["message_id"])
 
     def on_sent(self, message_id: str) -> None:
-        """Record a line that the sidecar has accepted."""
+        """Start tracking the delivery of a message that we have just published."""
         with self._changed:
             self._sent.add(message_id)
 
@@ -56,19 +56,19 @@ class ChatOutbox:
         self._warn(f"not sent: {error}")
 
     def warn_if_alone(self) -> None:
-        """Say what to try if no other member has appeared yet."""
+        """Print troubleshooting advice if we have not had a gossip neighbour yet."""
         if not self._has_met:
             self._warn(NOBODY)
 
     def wait(self, timeout_s: float = DELIVERY_S) -> None:
-        """Wait for the outcome of each sent line. Lines without one count as expired after the timeout."""
+        """Wait until every sent message has a delivery result. On timeout, mark the rest as expired."""
         with self._changed:
             self._is_ending = True
             self._changed.wait_for(lambda: self._states.keys() >= self._sent, timeout_s)
             self._states = dict.fromkeys(self._sent, "expired") | self._states
 
     def close(self) -> None:
-        """Report the remaining undelivered lines, in one sentence per cause."""
+        """Print a warning about the undelivered messages, one for each cause of failure."""
         with self._changed:
             self._is_ending = True
             counts = Counter(self._states.get(message_id, "failed") for message_id in self._sent)

@@ -1,4 +1,4 @@
-"""``resolve``: finds the addresses of an endpoint, asking every source in parallel."""
+"""The ``resolve`` command, which looks up an endpoint's addresses with all discovery methods in parallel."""
 
 from __future__ import annotations
 

@@ -46,7 +46,8 @@ def options_of(arguments: argparse.Namespace) -> Json:
     if not arguments.data_dir:
         raise UnusableInput("--data-dir is empty; name a folder")
     path = str(Path(arguments.data_dir).resolve())
-    # JSON cannot carry undecoded bytes, and converting them would name a different folder.
+    # Reject a path that is not valid UTF-8. JSON cannot carry it, and re-encoding it would name a different
+    # folder.
     if UNDECODED.search(path):
         raise UnusableInput(f"--data-dir: the path {os.fsencode(path)!r} is not UTF-8; rename the folder")
     if reason := why_no_profile(Path(path)):

@@ -20,7 +20,7 @@ CHUNK_BYTES = 1 << 16
 
 
 def prepare() -> None:
-    """Choose each stream's encoding. Characters that it lacks print as "?" instead of raising."""
+    """Set the encoding of stdin, stdout and stderr. Characters that cannot be encoded print as "?"."""
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             if sys.platform == "win32":
@@ -33,7 +33,8 @@ def prepare() -> None:
 
 def is_interactive() -> bool:
     """Return whether stdin and stdout are a terminal that can move its cursor."""
-    if sys.platform == "win32":  # There, ``isatty`` is also true for NUL.
+    # On Windows, ``isatty`` is also true for the NUL device, so ask the console API instead.
+    if sys.platform == "win32":
         return _add_console_mode(STD_INPUT_HANDLE, 0) and _add_console_mode(STD_OUTPUT_HANDLE, 0)
     return os.isatty(0) and os.isatty(1) and os.environ.get("TERM") not in ("dumb", "unknown")
 

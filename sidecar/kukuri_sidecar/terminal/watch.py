@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 PERIOD_S = 1.0
 HISTORY = 40  # the traffic graphs cover this many seconds
 BARS = " ▁▂▃▄▅▆▇█"
-MAX_ROWS = 12  # maximum rows in each of the peer and topic tables, so that both fit on one screen
+MAX_ROWS = 12  # The peer and topic tables each show at most this many rows, so that both fit on one screen.
 ONLINE = {"online": "online", "local_only": "local network", "offline": "no network"}
 SHORT = 10  # ids are shortened to this many characters
 

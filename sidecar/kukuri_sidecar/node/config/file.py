@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 CONFIG_FILE = "config.json"
-# This equals the size limit of the other profile files. A configuration with every list full has 300 KB.
+# The other profile files have the same size limit. The largest valid configuration takes about 300 KB.
 MAX_CONFIG_BYTES = 8 << 20
 
 
@@ -34,7 +34,8 @@ def read_from_profile(folder: os.PathLike[str]) -> ConfigFile | None:
     """Read a profile's configuration file; return None if it has none. Raises OSError."""
     path = os.path.join(folder, CONFIG_FILE)
     try:
-        os.lstat(path)  # unlike stat, this succeeds for a dangling link, which must be reported
+        # Use lstat, so that a dangling symlink causes a read error instead of counting as "no file".
+        os.lstat(path)
     except (FileNotFoundError, NotADirectoryError):
         return None
     return ConfigFile(CONFIG_FILE, _read(path, allow_pipe=False))
@@ -50,7 +51,7 @@ def replace_target(link: os.PathLike[str], data: bytes) -> None:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
-        with suppress(OSError):  # some file systems have no modes
+        with suppress(OSError):  # Some file systems do not support Unix permissions.
             os.chmod(temporary, mode)
         os.replace(temporary, target)
     finally:
@@ -79,7 +80,8 @@ def _read(path: str, *, allow_pipe: bool) -> bytes:
 def _why_missing(path: str) -> str:
     if os.path.islink(path):
         return "it is a symbolic link to a file that does not exist"
-    # Notepad appends .txt, and Explorer hides extensions.
+    # Look for a doubled file extension. That mistake is common on Windows, where Notepad appends .txt and
+    # Explorer hides extensions.
     for suffix in (".txt", ".json"):
         if os.path.exists(path + suffix):
             return f"No such file, but there is one with {suffix} appended"

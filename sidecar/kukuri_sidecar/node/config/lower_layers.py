@@ -21,7 +21,7 @@ MIN_STREAMS = 128
 
 
 def quic_limits(config: Config) -> QuicLimits:
-    """Return the limits and timeouts of connections."""
+    """Derive the QUIC connection limits and timeouts from ``config``."""
     connect, limits = config.connect, config.limits
     return QuicLimits(
         max_connections=config.max_peers,

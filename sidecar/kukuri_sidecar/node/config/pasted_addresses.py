@@ -1,4 +1,4 @@
-"""Cleans the configuration fields into which people paste peers and addresses."""
+"""Removes copy-and-paste artefacts from the peers and addresses in the configuration."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from kukuri_sidecar.wire.pasted import clean_address, clean_peer
 
 
 def with_clean_addresses(config: Config) -> Config:
-    """Return ``config`` with its peers and addresses in the form that the strict parsers accept."""
+    """Return ``config`` with copy-and-paste artefacts removed from its peer and address fields."""
     net, dht, dns = config.net, config.dht, config.dns
     return replace(
         config,

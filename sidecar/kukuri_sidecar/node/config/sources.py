@@ -1,6 +1,6 @@
-"""Loads the configuration layers that people write: the two files and the environment variables.
+"""Loads configuration from the --config file, the profile's config.json and environment variables.
 
-The parsers and the spelling check are imported on demand, because most hosts need none of them.
+The parsers and the spelling check are imported on demand, because most applications need none of them.
 """
 
 from __future__ import annotations
@@ -23,23 +23,27 @@ MAX_VALUE_CHARS = 400  # An error shows this much of a variable's value, which i
 
 
 class ConfigSource(Struct):
-    """One layer's values, with what is needed to explain mistakes in them."""
+    """The values of one configuration layer, with their locations and warnings about unknown keys."""
 
     values: dict[str, object] = {}
     # Key: a dotted field name. Value: the file position or the variable that sets the field.
     locations: dict[str, str] = {}
-    # These messages report unknown keys that resemble no field.
+    # This holds a warning for each unknown key that does not look like a misspelt configuration field.
     ignored: list[str] = []
     # Key: a message about a misspelt name. Value: a sentence that says whether the setting takes effect.
     misspelt: dict[str, str] = {}
 
     @property
     def warnings(self) -> list[str]:
-        """The messages for the result of ``initialize``."""
+        """Warnings about misspelt and unknown keys, for the ``initialize`` response."""
         return [f"{message} {outcome}" for message, outcome in self.misspelt.items()] + self.ignored
 
     def add_misspelt(self, message: str, field: str, value: object, *, is_negated: bool) -> None:
-        """Record a misspelling of ``field``. Apply it if it is a restriction and the field is not yet set."""
+        """Add a warning about a key that is a misspelling of ``field``.
+
+        If ``value`` disables a feature or restricts network access, also apply it. A field that is already
+        set keeps its value.
+        """
         from kukuri_sidecar.node.config.unknown_keys import restriction
 
         self.misspelt[message] = "It is ignored."
@@ -48,15 +52,16 @@ class ConfigSource(Struct):
         if change and has_valid_group and field not in self.locations:
             put(self.values, field, change[field])
             self.locations[field] = message
-            # Only a substituted value is shown, because the user's own value may contain a password.
+            # Never print the user's value, because it may contain a password. Print only a value that we
+            # chose in its place.
             used = "its value" if change[field] == value else msgspec.json.encode(change[field]).decode()
             self.misspelt[message] = f"To be safe, {field} is set to {used}."
 
 
 def load(bundle: ConfigFile | None, folder: Path | None) -> dict[str, ConfigSource]:
-    """Return all layers in increasing priority; ``host`` is empty. Raises InvalidConfig or StorageError.
+    """Load the configuration layers, lowest priority first. Raises InvalidConfig or StorageError.
 
-    ``folder`` is the profile, if there is one.
+    ``folder`` is the profile folder, if any. The "host" layer is left empty for the application's own values.
     """
     return {
         "bundle": from_file(bundle, "--config") if bundle else ConfigSource(),
@@ -76,7 +81,8 @@ def merge(sources: Mapping[str, ConfigSource]) -> Effective:
             group, _, leaf = field.rpartition(".")
             values = source.values.get(group) if group else source.values
             is_set = isinstance(values, dict) and leaf in values
-            # A type error ends with its layer's name. Other errors concern the highest layer with the field.
+            # Find the layer that supplied the bad value. A type error names the layer at the end of its
+            # message. For other errors, pick the highest-priority layer that sets the field.
             if exc.message.endswith(f"({name})") or (is_set and field in leaves()):
                 if location := source.locations.get(field):
                     message = f"{location}: {exc.message.removesuffix(f' ({name})')}"
@@ -158,7 +164,8 @@ def _add_unknown_variable(source: ConfigSource, variable: str, text: str) -> Non
 def _from_profile(folder: Path) -> ConfigSource:
     if file := user_file(folder):
         return from_file(file, CONFIG_FILE)
-    # Notepad appends .txt, and Explorer hides extensions.
+    # Warn about a doubled file extension. That mistake is common on Windows, where Notepad appends .txt and
+    # Explorer hides extensions.
     names = [name for name in (f"{CONFIG_FILE}.txt", f"{CONFIG_FILE}.json") if (folder / name).exists()]
     messages = [f"the profile has a file {name}; did you mean {CONFIG_FILE}?" for name in names]
     return ConfigSource(misspelt=dict.fromkeys(messages, "It is ignored."))

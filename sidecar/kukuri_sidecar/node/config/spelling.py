@@ -11,7 +11,8 @@ from kukuri_sidecar.node.config.field_types import leaves
 
 # At this similarity ratio, "enable_dth" matches "enable_dht", but "enable_tls" does not match "enable_dns".
 _CUTOFF = 0.8
-# Key: a feature as people name it in keys such as "use_dht". Value: the field that turns the feature off.
+# Key: a feature name that may appear in a mistaken key, such as "dht" in "use_dht". Value: the configuration
+# field that controls the feature.
 _FEATURES = {
     "dht": "enable_dht",
     "dns": "enable_dns",
@@ -35,7 +36,8 @@ def probable_field(key: str) -> tuple[str, bool] | None:
     if field := _FEATURES.get(_fold(key)):
         return field, False
     spellings, parts = _spellings(), key.split(".")
-    # Outer names are dropped, because a key may be in the wrong group or inside a wrapper object.
+    # Match only the last one or two parts of the dotted key, because the user may have nested the key in the
+    # wrong JSON object.
     names = [_fold("".join(parts[-count:])) for count in (2, 1)]
     matches = [name for name in names if name in spellings]
     matches = matches or get_close_matches(names[0], spellings, 1, _CUTOFF)
@@ -52,7 +54,8 @@ def _spellings() -> dict[str, tuple[str, bool]]:
     spellings = {_fold(field): (field, False) for field in leaves()}
     short_names = [field.rpartition(".")[2] for field in leaves()]
     for field, name in zip(leaves(), short_names, strict=True):
-        # A single word such as "urls" is too common to identify a field without its group.
+        # Accept a field name without its section only if it is unique and has several words. A single word
+        # such as "urls" is too ambiguous.
         if "_" in name and short_names.count(name) == 1:
             spellings[_fold(name)] = field, False
     for feature, field in _FEATURES.items():

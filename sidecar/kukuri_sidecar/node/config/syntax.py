@@ -11,7 +11,7 @@ import msgspec
 from kukuri_sidecar.node.config.field_types import is_known
 from kukuri_sidecar.node.config.file import ConfigFile
 
-# A configuration needs three levels. The limit keeps unknown keys from exhausting the stack.
+# This limit on JSON nesting prevents a stack overflow. A valid configuration needs only three levels.
 MAX_DEPTH = 64
 
 # Matches a string (group 2 is set if it is a key), a bracket, or a bare value such as a number.
@@ -82,7 +82,7 @@ def _normalize(text: str) -> str:
 
 def _check_grammar(text: str) -> None:
     try:
-        # _key_offsets reports deep nesting and huge numbers, because it knows their position.
+        # Ignore deep nesting and huge numbers here. ``_key_offsets`` rejects them with an exact position.
         with suppress(RecursionError):
             json.loads(text, parse_int=str)
     except json.JSONDecodeError as exc:
@@ -93,7 +93,10 @@ def _check_grammar(text: str) -> None:
 
 
 def _mistake_offset(text: str, offset: int) -> int:
-    """Move an error back to a trailing comma or a curly closing quote, which the parser notices late."""
+    """Return the position of the mistake that caused the JSON syntax error at ``offset``.
+
+    The parser reports a trailing comma or a curly closing quote only after it has read past it.
+    """
     before = text[:offset].rstrip()
     if before.endswith(",") and text.startswith(("}", "]"), offset):
         return len(before) - 1

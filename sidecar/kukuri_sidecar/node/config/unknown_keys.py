@@ -1,7 +1,8 @@
-"""Decides which misspelt keys take effect: those that turn something off or restrict the network.
+"""Decides which misspelt configuration keys take effect.
 
-An unknown key must not stop a host, because a newer version may have written it. But ignoring
-``"enableDht": false`` would connect a private node to the public DHT.
+An unknown key is not an error, because a newer version may have written it. But ignoring ``"enableDht":
+false`` would connect a private node to the public DHT. So a misspelt key still applies if it disables a
+feature or restricts network access.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from kukuri_sidecar.node.config.layers import Layer, put, resolve, value_of
 from kukuri_sidecar.node.config.spelling import probable_field
 from kukuri_sidecar.node.config.variables import BOOLEANS
 
-# Key: a field whose default contacts other machines. Value: the setting that turns this off.
+# These configuration fields cause network traffic by default. Key: the field's name. Value: the value that
+# disables the traffic.
 _OFF: dict[str, object] = {
     **dict.fromkeys(("enable_dht", "enable_dns", "enable_pkarr", "enable_local"), False),
     **dict.fromkeys(("net.port_mapping", "dns.public_fallback"), False),
@@ -23,12 +25,16 @@ _OFF: dict[str, object] = {
     "rendezvous.schemes": [],
     "relay.mode": "disabled",
 }
-# These fields also restrict the network, but they have no setting that could replace an invalid value.
+# These fields limit where traffic goes. A misspelt key for one of them takes effect only if its value is
+# valid, because there is no safe value to fall back on.
 _ROUTES = ("net.bind_v4", "net.bind_v6", "net.proxy_url", "dns.servers", "local.interfaces")
 
 
 def guesses(key: str, value: object) -> Iterator[tuple[str, object, str, bool]]:
-    """Yield (key, value, probable field, is negated) for an unknown key, or for the keys nested in it."""
+    """Guess which configuration field an unknown key means, recursing into nested objects.
+
+    Yield (key, value, field, is_negated) for each guess. A negated key is one such as ``disable_dht``.
+    """
     if isinstance(value, Mapping):
         for name, inner in value.items():
             yield from guesses(f"{key}.{name}", inner)
@@ -37,7 +43,10 @@ def guesses(key: str, value: object) -> Iterator[tuple[str, object, str, bool]]:
 
 
 def restriction(field: str, value: object, *, is_negated: bool) -> Layer:
-    """Return ``{field: value}`` if a misspelt key for ``field`` must take effect, otherwise ``{}``."""
+    """Return the configuration change to apply for a misspelling of ``field``.
+
+    The result is empty unless the value disables a feature or restricts network access.
+    """
     default = value_of(Config(), field)
     switch = BOOLEANS.get(str(value).strip().lower())
     if switch is not None and (field in _OFF or default is True):

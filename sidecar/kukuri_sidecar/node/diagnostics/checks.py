@@ -49,7 +49,7 @@ class CheckVerdict:
     advice_id: str | None = None
 
 
-# --- the network -----------------------------------------------------------------------------------------
+# --- Checks of network access and the system clock -------------------------------------------------------
 
 
 def captive_portal(found: Found) -> CheckVerdict:
@@ -148,7 +148,7 @@ def dns_resolver(found: Found) -> CheckVerdict:
     )
 
 
-# --- this node -------------------------------------------------------------------------------------------
+# --- Checks of this node's identity, storage and resources -----------------------------------------------
 
 
 def identity_unique(found: Found) -> CheckVerdict:
@@ -215,7 +215,7 @@ def messages(found: Found) -> CheckVerdict:
     return CheckVerdict("ok", f"the last one came {found.now.silence_s:.0f} s ago")
 
 
-# --- peers -----------------------------------------------------------------------------------------------
+# --- Checks of peers and joined topics -------------------------------------------------------------------
 
 
 def peer_version(found: Found) -> CheckVerdict:
@@ -286,7 +286,7 @@ def bootstrap_configured(found: Found) -> CheckVerdict:
     return CheckVerdict("ok", "none is needed")
 
 
-# --- finding peers ---------------------------------------------------------------------------------------
+# --- Checks of peer discovery and relays -----------------------------------------------------------------
 
 
 def dht_enabled(found: Found) -> CheckVerdict:
@@ -299,7 +299,7 @@ def dht_enabled(found: Found) -> CheckVerdict:
 
 
 def dht_bootstrap(found: Found) -> CheckVerdict:
-    """Count the bootstrap hosts of the DHT that answer."""
+    """Check how many of the DHT bootstrap nodes respond."""
     hosts = found.dht_hosts
     if not hosts or not hosts.each:
         return _skipped("there is no host to ask")
@@ -383,7 +383,7 @@ def local_multicast(found: Found) -> CheckVerdict:
     return CheckVerdict("ok", component.detail)
 
 
-# --- inbound reachability --------------------------------------------------------------------------------
+# --- Checks of whether peers can reach this node ---------------------------------------------------------
 
 
 def nat_type(found: Found) -> CheckVerdict:
@@ -436,7 +436,7 @@ def _check(id_: CheckId, judge: Callable[[Found], CheckVerdict], *needs: str) ->
     return Check(id_, judge, frozenset(needs))
 
 
-_UDP = ("dht_hosts", "peers", "resolver", "relays")  # the probes that `udp_egress` uses
+_UDP = ("dht_hosts", "peers", "resolver", "relays")  # The `udp_egress` check needs these probes.
 
 # Results of equal status are reported in this order, so root causes are listed before their symptoms.
 CHECKS: tuple[Check, ...] = (

@@ -1,4 +1,4 @@
-"""Findings of the probes as plain values, without addresses, ids or paths."""
+"""Data classes for the results of diagnostic probes. They contain no addresses, ids or paths."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 
 class Reach(StrEnum):
-    """Outcome of probing a host. The members are ordered from best to worst."""
+    """Outcome of probing a remote host. The values are listed from best to worst."""
 
     ANSWERED = "answered"
     ODD = "answered nonsense"

@@ -12,7 +12,8 @@ from kukuri_sidecar.events import DiagnosticsResultEvent
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.insight.insight import Insight
 
-# The report omits the details of these checks. They contain topic ids, which would let any reader join.
+# The report omits the details of these checks, because the details contain topic ids. Anyone who reads a
+# topic id can join that topic.
 PRIVATE = ("topic.same_id",)
 
 

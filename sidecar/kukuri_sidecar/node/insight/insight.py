@@ -91,7 +91,7 @@ class NodeView(Protocol):
 
 
 class Insight(Service):
-    """Computes the node's metrics and health. Reads RPC statistics through the ``host`` callback."""
+    """Computes the node's metrics and health. The ``host`` callback supplies JSON-RPC statistics."""
 
     def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus

@@ -1,4 +1,4 @@
-"""State kept across restarts: topics, peer addresses, per-peer settings, bans and record timestamps."""
+"""State kept across restarts: topics, peers, per-peer settings, bans and address record timestamps."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ class _RecordsFile(Struct):
 
 
 class Memory(StateFiles):
-    """Loads and saves the files of topics, peers, per-peer settings, bans and record timestamps."""
+    """Loads and saves the node's state files, such as its topics, known peers and bans."""
 
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
@@ -231,7 +231,10 @@ class Memory(StateFiles):
         self.save(BANS_FILE, _BansFile(VERSION, list(bans)))
 
     def save_records(self, records: Iterable[RememberedRecord]) -> None:
-        """Save the last MAX_RECORDS of ``records`` (ordered oldest first). Raises StorageError."""
+        """Save the newest MAX_RECORDS address record timestamps. Raises StorageError.
+
+        ``records`` must be ordered oldest first.
+        """
         self.save(RECORDS_FILE, _RecordsFile(VERSION, list(records)[-MAX_RECORDS:]))
 
 

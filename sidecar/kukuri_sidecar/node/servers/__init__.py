@@ -1,1 +1,1 @@
-"""Servers for private networks, run by `kukuri-sidecar serve`: a DHT, a relay and a record server."""
+"""Servers for private networks, run by `kukuri-sidecar serve`: DHT nodes, an iroh relay and a pkarr relay."""

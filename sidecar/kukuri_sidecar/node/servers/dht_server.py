@@ -193,7 +193,7 @@ class DhtServer:
 
 
 class _HostedNode:
-    """One DHT node."""
+    """One of the DHT nodes that this server process runs."""
 
     def __init__(self, udp: UdpSocket) -> None:
         self.udp = udp
@@ -209,7 +209,7 @@ class _HostedNode:
             task_status.started()
 
     async def join(self, contacts: int, slots: anyio.CapacityLimiter) -> None:
-        """Wait until ``contacts`` nodes have responded, then release ``slots`` so the next node can join."""
+        """Wait until enough DHT nodes (``contacts``) have responded, then let the next node join."""
         assert self._dht is not None  # noqa: S101 - run() sets _dht before join() is called
         while sum(status.nodes_good for status in self._dht.status().values()) < contacts:
             self._heard = anyio.Event()

@@ -11,7 +11,8 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.hashes import content_hash
 
-# An empty file with this prefix names the application that owns the legacy folder.
+# In release 0.1.0, all applications shared one profile folder. An application now claims that folder by
+# creating an empty file whose name starts with this prefix.
 OWNER_PREFIX = "owner-"
 # Matches the files of a profile, their backups, and the files that operating systems add to any folder.
 _EXPECTED_FILE = (
@@ -37,9 +38,10 @@ def folder_name(client_name: str) -> str:
 
 
 def open_default(client_name: str, *, has_key: bool) -> Profile | None:
-    """Open the profile of an application that passes no ``data_dir``. Blocks and raises as ``Profile.open``.
+    """Open the application's default profile folder. Blocks on the disk.
 
-    An application that supplies its own key gets None, unless it has a profile in the legacy folder.
+    If the application supplies its own key, return None unless it already has a profile from release 0.1.0.
+    Raises ProfileInUse or StorageError.
     """
     legacy, name = legacy_folder(), folder_name(client_name)
     own = legacy.with_name("kukuri-sidecar-apps") / name
@@ -60,11 +62,11 @@ def open_default(client_name: str, *, has_key: bool) -> Profile | None:
 
 
 def why_no_profile(folder: Path) -> str | None:
-    """Return why a folder that a person typed must not be used as a profile, or None if it may be used."""
+    """Return an error message if ``folder`` holds unrelated files and is not a profile, otherwise None."""
     try:
         files = _file_names(folder)
     except StorageError:
-        return None  # Opening the profile reports this error.
+        return None  # The caller gets the same error later, when it opens the profile.
     foreign = [name for name in files if not re.fullmatch(_EXPECTED_FILE, name)]
     if not foreign or ("lock" in files and ("identity.json" in files or "topics.json" in files)):
         return None
@@ -72,7 +74,11 @@ def why_no_profile(folder: Path) -> str | None:
 
 
 def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
-    """Return whether the application owns the legacy folder, or could have written its unclaimed files."""
+    """Return whether the application may use ``legacy``, the shared profile folder of release 0.1.0.
+
+    The application must own the folder. If nobody owns it, its files must look like this application wrote
+    them.
+    """
     files = _file_names(legacy)
     if owners := [name for name in files if name.startswith(OWNER_PREFIX)]:
         if OWNER_PREFIX + folder_name(client_name) not in owners:
@@ -81,7 +87,8 @@ def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
             return True
     if "identity.json" in files:
         return not has_key
-    if "topics.json" in files:  # Only an application with its own key saves topics but no identity.
+    # Saved topics without a key file mean that the folder's application supplied its own secret key.
+    if "topics.json" in files:
         return has_key
     return "config.json" in files or not (client_name or has_key)
 

@@ -20,7 +20,7 @@ _UNREADABLE = (ValueError, msgspec.DecodeError, RecursionError)
 
 
 def salvage_json(data: bytes, type_: type[Struct]) -> dict[str, object]:
-    """Return the readable fields of ``type_``, not yet validated. A list without entries is omitted."""
+    """Recover the fields of ``type_`` from damaged JSON, without validating them. Omit empty lists."""
     return _fields(re.sub(r'("members":\s*)\[([^]:]*)\]', _intact_members, data.decode("latin-1")), type_)
 
 
@@ -43,9 +43,10 @@ def _fields(text: str, type_: type[Struct]) -> dict[str, object]:
 
 def _entries(text: str, type_: type[Struct]) -> list[object]:
     fields = msgspec.structs.fields(type_)
-    # A lost optional field would silently get its default, so only entries without defaults are reassembled.
+    # Recover an entry field by field only if all its fields are required. A damaged optional field would
+    # silently get its default value.
     may_reassemble = all(field.required for field in fields) and get_origin(fields[-1].type) is Entries
-    # If one of an entry's keys follows it, a stray brace has ended the entry too early.
+    # This detects an entry that a stray "}" cut short: more of its keys appear after the brace.
     continuation = re.compile(r'[^"{]*"(' + "|".join(field.name for field in fields[1:]) + ')"')
     entries: list[object] = []
     for part in re.split(rf'(?=\{{\s*"{fields[0].name}")', text)[1:]:

@@ -15,8 +15,11 @@ from typing import BinaryIO, TypeAlias
 Row: TypeAlias = tuple[int | bytes, ...]
 
 _PAGE_BYTES = 4096  # Our files have SQLite's default page size.
-_TABLE_LEAF, _INDEX_LEAF, _INDEX_INTERIOR = 13, 10, 2  # A WITHOUT ROWID table keeps its rows in index pages.
-_INTEGER_BYTES = {1: 1, 2: 2, 3: 3, 4: 4, 5: 6, 6: 8}  # The key is a column's serial type.
+# These are SQLite's b-tree page types. We read index pages too, because WITHOUT ROWID tables store their rows
+# there.
+_TABLE_LEAF, _INDEX_LEAF, _INDEX_INTERIOR = 13, 10, 2
+# Key: the SQLite serial type of an integer column. Value: the integer's size in bytes.
+_INTEGER_BYTES = {1: 1, 2: 2, 3: 3, 4: 4, 5: 6, 6: 8}
 
 
 def check_pages(database: sqlite3.Connection) -> None:
@@ -26,9 +29,9 @@ def check_pages(database: sqlite3.Connection) -> None:
 
 
 def salvage_rows(path: Path) -> Iterator[Row]:
-    """Yield all records made of integers and blobs. Raises OSError.
+    """Yield every row of the SQLite file that holds only integers and blobs. Raises OSError.
 
-    The caller must verify each record, because index entries and damaged rows are included.
+    The caller must verify each row, because the result includes index entries and damaged rows.
     """
     with path.open("rb") as file:
         number = 2  # The first page holds only the schema.
@@ -72,7 +75,7 @@ def _payload(file: BinaryIO, page_type: int, cell: BytesIO) -> bytes:
 
 
 def _record(payload: bytes) -> Row:
-    """Decode a record's columns. Return an empty row if a column is neither an integer nor a blob."""
+    """Decode an SQLite record. Return an empty row if a column is neither an integer nor a blob."""
     header = BytesIO(payload)
     header_bytes = _varint(header)
     body = BytesIO(payload[header_bytes:])

@@ -77,7 +77,8 @@ class StateFiles:
     def save(self, name: str, file: Struct) -> None:
         """Replace a file if its content has changed. Raises StorageError when the write fails."""
         if name not in self._written:
-            # A damaged file is still in place if renaming it failed, or if saving was enabled at run time.
+            # Check the existing file before the first write, because it may be damaged. Start-up may have
+            # failed to rename it, or may have skipped it because saving was disabled.
             try:
                 self._read(name, type(file))
             except _UNREADABLE:
