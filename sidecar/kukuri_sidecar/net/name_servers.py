@@ -1,11 +1,12 @@
 """Reads the system's DNS servers. They are not cached, because they change when a laptop changes networks.
 
-dnspython could read them too, but loading its resolver costs 80 ms and 6.6 MiB.
+We parse resolv.conf ourselves, because loading the resolver of dnspython costs 80 ms and 6.6 MiB.
 """
 
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from kukuri_sidecar.net.udp import Address
@@ -21,6 +22,11 @@ def system_servers() -> tuple[Address, ...]:
         from kukuri_sidecar.net.ip_helper import dns_servers
 
         hosts = dns_servers()
+        if not hosts:  # The adapter list can be unavailable, so try the servers in the registry.
+            from dns.win32util import get_dns_info
+
+            with suppress(OSError):
+                hosts = get_dns_info().nameservers
     else:
         try:
             hosts = name_servers(RESOLV_CONF.read_text(errors="replace"))
