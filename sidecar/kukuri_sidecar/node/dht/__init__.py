@@ -1,1 +1,1 @@
-"""The Mainline DHT as a service of the node: lookups, and the state that is saved for the next start."""
+"""Runs our Mainline DHT node, and saves its node id and routing table for the next start."""

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 
 
 class DhtService(Service):
-    """Runs ``dht`` on the sockets of the QUIC endpoint while the configuration enables it."""
+    """Runs our DHT node on the QUIC endpoint's UDP sockets, unless the configuration disables the DHT."""
 
     def __init__(self, context: NodeContext, transport: Transport, saved: Saved) -> None:
         self._context = context

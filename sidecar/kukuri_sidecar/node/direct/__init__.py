@@ -1,4 +1,5 @@
-"""Messages to a single peer (see docs/direct-messages.md). Knows the gossip connections, but no topic.
+"""Direct messages, which go to a single peer (see docs/direct-messages.md).
 
-Only ``direct`` is imported at start-up. The other modules are imported when the first message needs them.
+They share the gossip connections but belong to no topic. Only the module ``direct`` is imported at start-up;
+the other modules are imported on first use.
 """

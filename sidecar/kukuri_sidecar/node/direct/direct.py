@@ -23,7 +23,11 @@ if TYPE_CHECKING:
 
 
 class DirectMessages(Service):
-    """Sends and receives direct messages. Received messages are refused until ``hand_over`` is set."""
+    """Sends and receives direct messages.
+
+    The ``hand_over`` callback delivers a received message to the application. The default callback refuses
+    every message.
+    """
 
     _tasks: TaskGroup
 
@@ -37,7 +41,7 @@ class DirectMessages(Service):
 
     @property
     def messenger(self) -> Messenger:
-        """The implementation, which is created on first access."""
+        """The object that sends and receives direct messages. It is created on first use, to save memory."""
         if self._messenger is None:
             from kukuri_sidecar.node.direct.messenger import Messenger
 
@@ -45,14 +49,14 @@ class DirectMessages(Service):
                 self._context,
                 self._peers,
                 self._link_of,
-                # Both attributes may be set after the first frame arrives, so look them up on each call.
+                # The lambdas bind late, because ``hand_over`` and ``_tasks`` may not be set yet.
                 lambda event, done: self.hand_over(event, done),
                 lambda task: self._tasks.start_soon(task),
             )
         return self._messenger
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Run the dials that messages need, until cancelled."""
+        """Keep a task group open for dialling the recipients of direct messages, until cancelled."""
         async with anyio.create_task_group() as self._tasks:
             task_status.started()
             await anyio.sleep_forever()
@@ -89,6 +93,6 @@ class DirectMessages(Service):
             self.messenger.receive(link, frame)
 
     def link_changed(self, link: GossipLink, lost: ConnectionLost | None = None) -> None:
-        """Handle a link that has opened, has ended its streams, or has closed with the reason ``lost``."""
+        """Called when a connection opens, starts closing or closes. ``lost`` is None until it closes."""
         if self._messenger:
             self._messenger.link_changed(link, lost)

@@ -1,4 +1,4 @@
-"""Checks outgoing direct messages, and routes incoming frames to the receiver or to the peer's sender."""
+"""Validates outgoing direct messages, and decodes and dispatches incoming direct message frames."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Messenger:
-    """Both directions of direct messages. Call it on the event loop; it never waits."""
+    """Sends and receives direct messages. Use it only from the event loop; no method blocks."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class Messenger:
                 sender.welcomed(frame)
 
     def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
-        """Tell the receiver and the peer's sender that a link has opened, is closing or has closed."""
+        """Update the peer's inbox and send queue after a connection opens, starts closing or closes."""
         self.receiver.release(link.peer)
         if sender := self.senders.get(link.peer):
             sender.link_changed(link, lost)

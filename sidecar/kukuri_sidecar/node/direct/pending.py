@@ -1,4 +1,4 @@
-"""A direct message that awaits its receipt, and the error that each outcome becomes."""
+"""Tracks an outgoing direct message until the peer confirms delivery or the send fails."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ _REFUSALS = {
 
 
 class PendingMessage:
-    """One ``peer.send`` call. Once ``done`` is set, ``error`` is None if the message was delivered."""
+    """An outgoing direct message, created by the RPC method ``peer.send``.
+
+    The ``done`` event is set when the send ends. ``error`` then holds the failure, or None on success.
+    """
 
     def __init__(
         self, message_id: str, after: str, payload: bytes, on_done: Callable[[PendingMessage], None]
@@ -27,7 +30,8 @@ class PendingMessage:
         self.message_id = message_id
         self.after = after
         self.payload = payload
-        # The numbers of the transmissions without a receipt. Any of them may have been delivered.
+        # Each attempt to send this message has a sequence number. This list holds the attempts that the peer
+        # has not answered, any of which may have been delivered.
         self.unanswered: list[int] = []
         self.done = anyio.Event()
         self.error: SidecarError | None = None
@@ -35,7 +39,7 @@ class PendingMessage:
         self._on_done = on_done
 
     def settle(self, receipt: DirectReceipt) -> None:
-        """End the call with the outcome that the peer reports."""
+        """Complete the send as a success or a failure, according to the peer's delivery receipt."""
         self.unanswered.remove(receipt.number)
         status, limit = receipt.status, receipt.max_payload_bytes
         if status in _REFUSALS:
@@ -50,7 +54,7 @@ class PendingMessage:
             self._end(None)
 
     def fail(self, error: SidecarError) -> None:
-        """End the call with ``error``, or with OutcomeUnknown if the message may have been delivered."""
+        """Fail the send with ``error``, or with OutcomeUnknown if the peer may have the message."""
         if self.unanswered:
             reason = error.details["reason"] if isinstance(error, NotDelivered) else error.kind
             self.give_up(str(reason))
@@ -58,12 +62,12 @@ class PendingMessage:
             self._end(copy(error))
 
     def give_up(self, reason: str) -> None:
-        """End the call with OutcomeUnknown."""
+        """Fail the send with OutcomeUnknown, because we cannot tell whether the peer got the message."""
         text = f"the message may have arrived ({reason}): send it again with the same message_id"
         self._end(OutcomeUnknown(text, message_id=self.message_id, reason=reason))
 
     def expire(self, _now: float) -> None:
-        """End the call because its time limit has passed."""
+        """Fail the send, because the peer did not confirm delivery before the timeout."""
         self.fail(NotDelivered("the message could not be sent in time: try again later", reason="timeout"))
 
     def _end(self, error: SidecarError | None) -> None:
@@ -74,6 +78,6 @@ class PendingMessage:
 
 
 def too_large(payload: bytes, limit: int, whose: str) -> MessageTooLarge:
-    """Create the error for a payload above the limit of the node that ``whose`` names."""
+    """Build a MessageTooLarge error. ``whose`` says who set the limit: "this node" or "the peer"."""
     text = f"payload of {len(payload)} bytes, but gossip.max_message_bytes of {whose} allows {limit}"
     return MessageTooLarge(text, limit=limit, size=len(payload))

@@ -1,7 +1,7 @@
-"""Passes received direct messages to the application, and sends a receipt for each.
+"""Passes received direct messages to the application, and tells the sender whether each was delivered.
 
-The application gets one message per peer at a time. The outcome of all earlier messages is therefore known
-when a message is checked for being a duplicate or out of order.
+Each peer's messages are delivered one at a time, because the checks for duplicates and ordering depend on
+which earlier messages were delivered.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class DirectReceiver:
-    """Answers greetings and messages on the link on which they arrived."""
+    """Receives direct messages. Each response goes out on the connection that carried the request."""
 
     def __init__(self, context: NodeContext, peers: PeerPool, hand_over: HandOver) -> None:
         self.inboxes: PeerInboxes[GossipLink] = PeerInboxes(context.rng)
@@ -28,12 +28,12 @@ class DirectReceiver:
         self._hand_over = hand_over
 
     def welcome(self, link: GossipLink, number: int) -> None:
-        """Answer a greeting, unless we are configured to look like a plain iroh node."""
+        """Accept the peer's handshake for direct messages, unless our protocol extensions are disabled."""
         if self._context.config.gossip.announce_capabilities and not link.connection.is_closed:
             write(link, DirectWelcome(number, self.inboxes.open(link.peer).epoch))
 
     def receive(self, link: GossipLink, message: DirectMessage) -> None:
-        """Queue a message for the application. Messages of a peer that we have not welcomed are ignored."""
+        """Queue a direct message for the application. Peers that skipped the handshake are ignored."""
         inbox = self.inboxes.active.get(link.peer)
         if inbox is None:
             return
@@ -43,12 +43,12 @@ class DirectReceiver:
             self._deliver_next(link.peer, inbox)
 
     def send_receipt(self, link: GossipLink, number: int, status: DirectStatus) -> None:
-        """Report the outcome of a transmission, but only to a peer that we have welcomed."""
+        """Tell the peer whether its message was delivered. Peers that skipped the handshake get no reply."""
         if link.peer in self.inboxes.active:
             write(link, DirectReceipt(number, status, max_payload_bytes(self._context.config)))
 
     def release(self, peer: EndpointId) -> None:
-        """Allow the peer's inbox to be evicted if the peer is disconnected."""
+        """Allow the peer's inbox to be evicted, if the inbox is empty and the peer is disconnected."""
         if self._peers.connection(peer) is None:
             self.inboxes.close(peer)
 

@@ -1,4 +1,4 @@
-"""Sends direct messages to one peer: dials it, greets it, and retransmits after a reconnect."""
+"""Sends direct messages to one peer. Dials the peer if needed, and retransmits after a reconnect."""
 
 from __future__ import annotations
 
@@ -22,15 +22,18 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
 
-GREET_AGAIN_S = 1.0  # Greetings repeat at this interval. Their QUIC ACKs show that a silent peer is alive.
-# A live peer that ignores this many greetings lacks direct messages. Admission delays a welcome by up to 1 s.
+# We resend the handshake request (greeting) at this interval. If the peer does not respond, its QUIC ACKs
+# still tell us that it is alive.
+GREET_AGAIN_S = 1.0
+# If a live peer ignores this many handshake requests, we assume that it does not support direct messages. We
+# try several times, because the peer may take up to 1 s to admit our connection.
 GREETINGS = 5
 REDIAL_S = 0.5  # Minimum interval between dials, in case the peer closes every connection.
-CONGESTED_S = 0.05  # A link that takes no payloads is tried again after this long.
+CONGESTED_S = 0.05  # If the connection is congested or closing, we retry sending after this long.
 
 
 class SenderOwner(Protocol):
-    """What the senders of all peers share."""
+    """The dependencies that all ``DirectSender`` objects share. There is one sender per peer."""
 
     context: NodeContext
     peers: PeerPool
@@ -41,13 +44,17 @@ class SenderOwner(Protocol):
 
 
 class DirectSender:
-    """The pending messages to one peer. It leaves ``owner.senders`` when it has no message and no link."""
+    """Queues and sends the direct messages for one peer.
+
+    The sender removes itself from ``owner.senders`` once the queue is empty and the peer is disconnected.
+    """
 
     def __init__(self, owner: SenderOwner, peer: EndpointId) -> None:
         self._owner = owner
         self._peer = peer
         self._timers = owner.context.timer_queue
-        # Key: message, in call order. Value: its transmission number on the current link, None if unsent.
+        # The messages that await the peer's confirmation, oldest first. Each value is the message's sequence
+        # number on the current connection, or None if the message has yet to be sent there.
         self._pending: dict[PendingMessage, int | None] = {}
         self._number = owner.context.rng.getrandbits(62)
         self._link: GossipLink | None = None
@@ -59,7 +66,7 @@ class DirectSender:
         self._dial_at = -inf
 
     def send(self, message_id: str, after: str, payload: bytes, timeout_s: float) -> PendingMessage:
-        """Queue a message behind the earlier ones."""
+        """Append a direct message to the peer's send queue; return a handle that tracks the delivery."""
         now, message = anyio.current_time(), PendingMessage(message_id, after, payload, self._remove)
         self._pending[message] = None
         self._timers.set(message, now + timeout_s, message.expire)
@@ -67,7 +74,11 @@ class DirectSender:
         return message
 
     def welcomed(self, welcome: DirectWelcome) -> None:
-        """Start sending. A message is not retransmitted if the peer could miss that it is a duplicate."""
+        """Handle the peer's handshake response, and start sending the queued messages.
+
+        The peer may have forgotten the ids of messages that we sent earlier. Resending such a message could
+        deliver it twice, so the send fails instead.
+        """
         if self._is_welcome or welcome.number != self._number:
             return
         for message in [message for message in self._pending if message.unanswered]:
@@ -77,14 +88,17 @@ class DirectSender:
         self._advance(anyio.current_time())
 
     def settle(self, receipt: DirectReceipt) -> None:
-        """End the call that a receipt answers, if it is still pending."""
+        """Pass the peer's delivery receipt to the matching message, if that message is still pending."""
         for message, number in self._pending.items():
             if number == receipt.number:
                 message.settle(receipt)
                 return
 
     def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
-        """Continue on the peer's current link, or dial again unless the close was meant to keep us apart."""
+        """Resume sending after a connection opens or closes, and redial the peer if necessary.
+
+        The pending messages fail instead if the peer refused us or our application disconnected the peer.
+        """
         if lost and link is self._link and self._owner.link_of(self._peer) is None:
             is_routine = lost.reason in (CLOSE_GOODBYE, "superseded")
             if lost.kind == "closed" and not self._is_welcome and not is_routine:
@@ -97,7 +111,10 @@ class DirectSender:
         self._timers.set(self, self._step(now), self._advance)
 
     def _step(self, now: float) -> float:
-        """Dial, greet or transmit, whichever is due. Return the time of the next step, or inf."""
+        """Take the next step towards sending the queued messages: dial, handshake or transmit.
+
+        Returns the time at which to call this method again, or inf if no timer is needed.
+        """
         link = self._owner.link_of(self._peer)
         if link is not self._link or (link and link.is_finishing):
             self._start_over(link)
@@ -142,7 +159,8 @@ class DirectSender:
         if link.connection.is_iroh or self._ignored_greetings >= GREETINGS:
             reason = "plain_iroh" if link.connection.is_iroh else "no_answer"
             self._fail_all(UnsupportedByPeer("the peer takes no direct messages: use a topic", reason=reason))
-            self._start_over(link)  # The next call asks again, because the peer's configuration can change.
+            # Let the next send retry the handshake, because the peer may enable direct messages later.
+            self._start_over(link)
             return inf
         self._greeted_at = now
         write(link, DirectGreeting(self._number))

@@ -13,16 +13,19 @@ from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES, max_content_bytes
 
 
 def max_payload_bytes(config: Config) -> int:
-    """Return the largest payload that we send or accept. An unsigned topic has the same default limit."""
+    """Return the payload limit for direct messages, which equals the default limit for unsigned gossip."""
     return min(max_content_bytes(config.gossip.max_message_bytes), MAX_PAYLOAD_BYTES)
 
 
 def write(link: GossipLink, frame: DirectFrame) -> bool:
-    """Send a frame; return False if the link is closed or full. Messages queue with the topics' payloads."""
+    """Send a frame; return False if the connection is closed or its send queue is full.
+
+    Direct messages share the send queue with gossip payloads.
+    """
     if link.connection.is_closed:
         return False
     now, body = anyio.current_time(), encode_direct(frame)
-    link.flush(now)  # Flush gossip frames first, so that a drop counted below can only be our frame.
+    link.flush(now)  # Flush pending gossip first, so that only ``frame`` can increase ``link.dropped`` below.
     dropped, is_payload = link.dropped, isinstance(frame, DirectMessage)
     data = len(body).to_bytes(LENGTH_BYTES) + body
     link.queue(DIRECT_STREAM, data, is_payload=is_payload, passed_on=None, is_last=False, receipts=())

@@ -42,7 +42,10 @@ BOOTSTRAP_PAUSE_S = 0.25
 
 
 class DhtRecords:
-    """Looks up and publishes address records on the DHT. An unchanged record keeps its signature."""
+    """Looks up and publishes address records on the DHT.
+
+    While our addresses stay the same, we republish the same signed packet.
+    """
 
     def __init__(
         self,

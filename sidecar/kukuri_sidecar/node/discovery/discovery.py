@@ -282,7 +282,7 @@ class Discovery:
             life.cancel_scope.cancel()
 
     async def _keep_alive(self, provider: RunnableProvider, name: str) -> None:
-        """Run a discovery provider and restart it on failure. Its errors must not stop the node."""
+        """Run a discovery backend, and restart the backend after a failure instead of stopping the node."""
         failures = 0
         while True:
             try:

@@ -27,7 +27,7 @@ class LocalTopics(Protocol):
     announcer: Announcer | None
 
     def tags(self) -> tuple[bytes, ...]:
-        """Return the tags that identify our gossip topics in our mDNS record."""
+        """Return the short hashes that advertise our gossip topics in our mDNS record."""
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
         """Process an endpoint's new or changed mDNS record.
@@ -37,4 +37,4 @@ class LocalTopics(Protocol):
         """
 
     def gone(self, endpoint_id: EndpointId) -> None:
-        """Forget an endpoint that has left."""
+        """Forget an endpoint that has left the local network."""

@@ -1,4 +1,4 @@
-"""Parallel queries to several servers."""
+"""Queries several servers in parallel and yields the responses as they arrive."""
 
 from __future__ import annotations
 

@@ -34,8 +34,8 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
 REQUESTS_BURST = 10.0
 KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a published record after one week.
-# Pause this long after an HTTP 429 that has no usable Retry-After. iroh-dns-server accepts the next write
-# after this delay.
+# Pause this long after an HTTP 429 without a usable Retry-After. This matches iroh-dns-server's rate limit on
+# writes.
 PAUSE_S = 4.0
 MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
 # A PUT is normally verified with a GET. After a successful verification, the GET is skipped for this long to

@@ -52,7 +52,7 @@ class Disclosure:
     kept_s: float | None = None
     """Seconds for which our address record stays stored after we last published it, or None if unknown."""
     said: EndpointData | None = None
-    """The addresses and relays in our published record. If None, assume what ``publish`` was given."""
+    """The addresses and relays that we actually published. None means the data passed to ``publish``."""
 
 
 class DiscoveryProvider(Protocol):

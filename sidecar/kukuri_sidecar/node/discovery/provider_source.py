@@ -29,8 +29,7 @@ class ProviderSource:
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
         """``keepers`` names the custom discovery providers to which we publish our addresses.
 
-        ``Discovery`` recreates a source when its constructor arguments change. The names are an argument so
-        that this source is recreated whenever they change.
+        The names are passed in because ``Discovery`` recreates this object only when its arguments change.
         """
         self._registry = registry
         self._own_id = own_id

@@ -67,8 +67,8 @@ class Publishing(Struct, frozen=True):
 class SinkDisclosure(Struct, frozen=True):
     """Describes what we publish to one destination, such as the DHT, for the privacy report.
 
-    ``policy`` says which address types the configuration allows. ``effective`` says which of those types we
-    currently have.
+    ``policy`` names the address types (direct, relay) that we may publish. ``effective`` narrows ``policy``
+    to the types for which we currently have an address.
     """
 
     sink: str
@@ -149,7 +149,7 @@ class RecordPublisher:
         )
 
     def changed(self) -> None:
-        """Schedule publishing within a second if our addresses differ from those last published."""
+        """If our addresses have changed since we last published them, republish within a second."""
         if self._own_data(self._publishing.policy) != self._published:
             pause = DEBOUNCE_MIN_S + (DEBOUNCE_MAX_S - DEBOUNCE_MIN_S) * self._rng.random()
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))

@@ -53,7 +53,10 @@ class SourceContext(Struct, frozen=True):
 
 
 def wanted_sources(config: Config, node: SourceContext) -> list[Source]:
-    """Return the enabled sources. The same configuration always gives the same factories and arguments."""
+    """Return the discovery sources that ``config`` enables.
+
+    Equal configurations give equal factories and arguments, so the caller can tell which sources changed.
+    """
     return [source for row in _ROWS for source in row(config, node)]
 
 

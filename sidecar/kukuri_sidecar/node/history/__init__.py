@@ -1,4 +1,4 @@
-"""Keeps the messages of topics that were joined with ``history``, and exchanges them with neighbours.
+"""Stores the past messages of topics that enable history, and syncs these messages with neighbours.
 
-Only ``history`` and ``inbox`` are imported at startup. The rest is imported when a topic first needs history.
+Only the modules ``history`` and ``inbox`` are imported at startup. The others are imported on first use.
 """

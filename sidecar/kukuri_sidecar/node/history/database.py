@@ -54,7 +54,7 @@ class HistoryDatabase:
         return rows
 
     def save(self, rows: dict[bytes, bytes]) -> bool:
-        """Write what differs from the last save in one transaction; return whether that succeeded."""
+        """Write the changed rows to disk in one transaction; return True on success."""
         if rows == self._saved:
             return True
         try:
@@ -119,7 +119,10 @@ def _checksum(position: bytes, envelope: bytes) -> bytes:
 
 
 def _checked(row: tuple[object, ...]) -> tuple[bytes, bytes]:
-    """Verify a row's checksum: SQLite misses corrupt data, and peers would ban us for sending it."""
+    """Return the row's (position, envelope), or raise DatabaseError if the checksum is wrong.
+
+    SQLite does not detect corrupt values, and peers would ban us for sending a corrupt message.
+    """
     match row:
         case (bytes(position), bytes(envelope), checksum) if checksum == _checksum(position, envelope):
             return position, envelope

@@ -1,4 +1,4 @@
-"""The history service: opens, saves and deletes the history of each topic that has one."""
+"""Loads, saves and deletes the past messages of the topics that have history enabled."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.proto.history.archive import Archive
 
-SAVE_S = 0.25  # Changes are collected for this long and then written together.
+SAVE_S = 0.25  # New messages are batched for this long before the history is written to disk.
 RETRY_S = 5.0  # A failed write is tried again after this long.
 
 
 class History(Service):
-    """Manages every topic's history. Stop it after ``Topics``, so that the final messages are saved."""
+    """Stores the past messages of topics. Stop this service after ``Topics`` to save the last messages."""
 
     def __init__(
         self,
@@ -56,11 +56,11 @@ class History(Service):
 
     @property
     def warnings(self) -> list[str]:
-        """One warning message for each topic whose history file was found to be damaged."""
+        """One warning for each topic whose database of past messages was found to be corrupt."""
         return [database.warning for database in self._databases.values() if database.warning]
 
     def adopt(self, predecessor: History) -> None:
-        """Take over the in-memory messages when the node restarts with a new identity."""
+        """Take over the stored messages of ``predecessor`` when the node restarts with a new key."""
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
@@ -84,9 +84,10 @@ class History(Service):
             await self._save()
 
     async def join(self, request: JoinRequest, limits: HistoryLimits | None) -> Joined:
-        """Join a topic and, if ``limits`` is given, enable its history with these limits.
+        """Join a topic. If ``limits`` is given, also store the topic's messages within these limits.
 
-        Raises ModeMismatch if a topic with history would not be signed.
+        Only signed messages can be stored, so ModeMismatch is raised if such a topic's mode is not
+        ``signed``.
         """
         topic_id = request.topic_id
         if limits or topic_id in self._open:
@@ -108,7 +109,7 @@ class History(Service):
             return joined
 
     async def leave(self, topic_id: TopicId, *, forget: bool) -> TopicState:
-        """Like ``Topics.leave``; ``forget`` also deletes the history. Raises StorageError if that fails."""
+        """Leave a topic. With ``forget``, also delete its stored messages, which may raise StorageError."""
         is_signed = self._topics.mode_of(topic_id) is Mode.SIGNED
         state = await self._topics.leave(topic_id, forget=forget)
         if not forget:
@@ -133,12 +134,12 @@ class History(Service):
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Schedule a history request to a peer that says it keeps this topic's history."""
+        """Schedule a request for past messages, because the peer has announced that it stores them."""
         if history := self._open.get(topic_id):
             history.receive(peer, None)
 
     def received(self, peer: EndpointId, body: bytes) -> None:
-        """Queue a history frame for decoding and verification."""
+        """Queue a received frame of the history sync protocol for decoding and verification."""
         self._inbox.add(peer, body)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
@@ -207,7 +208,7 @@ class History(Service):
             self._has_changed.set()
 
     async def _save(self) -> bool:
-        """Write every changed history; return whether all writes succeeded."""
+        """Save the messages of every topic with unsaved changes; return whether all writes succeeded."""
         is_saved = True
         async with self._lock:
             for topic_id in list(self._unsaved):

@@ -12,8 +12,9 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_INBOX_FRAMES = 1_024  # An honest peer needs ten seconds to send this many history frames.
-MAX_INBOX_BYTES = 512 * 1024  # A peer's queue has room for 1,000 messages of 400 bytes.
+# Each peer's queue holds at most this many frames, which an honest peer takes ten seconds to send.
+MAX_INBOX_FRAMES = 1_024
+MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,000 messages of 400 bytes.
 PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.
 
 

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-POLL_S = 0.005  # Interval between attempts to send while a transfer is under way.
+POLL_S = 0.005  # While we sync past messages with a neighbour, we try to send at this interval.
 STALLED_POLL_S = 0.25  # The polling interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
 
@@ -59,7 +59,10 @@ class TopicHistory:
             self._changed(self._topic_id)
 
     def record(self, content: bytes) -> bool:
-        """Store a verified message that was just published or received; return False for a duplicate."""
+        """Add a verified message to the topic's history; return False if the message is a duplicate.
+
+        Unsigned and oversize messages are not stored, but the result is still True.
+        """
         envelope = parse_envelope(content)
         if envelope is None or len(content) > self._largest_bytes:
             return True

@@ -21,7 +21,7 @@ MAX_ORIGINS = 10  # We store at most this many address sources per peer. ``peer.
 # Each address source (DHT, gossip, ...) may supply this many relays per peer, so a lying source cannot crowd
 # out the others.
 MAX_RELAYS_PER_ORIGIN = 2
-# Addresses with these origins were supplied by the application. Their peers are evicted last.
+# These address sources stand for input from the application. Peers with such an address are evicted last.
 HOST_ORIGINS = ("bootstrap", "ticket")
 # Soft limit on untrusted peers, which we know only from third parties or inbound connections. Above this
 # limit, a full address book evicts untrusted peers first.

@@ -27,8 +27,8 @@ HANDSHAKE_S = 1.0
 MAX_PLACES = 32
 # The preferred kind of path (direct or relay) gets this head start over the other kind.
 RELAY_PATIENCE_S = 0.25
-# Addresses can be added to a running dial. We retry an address if the dial timed out less than this long
-# after it was added.
+# An address that is added to a running dial gets only the rest of the dial's timeout. If the address got less
+# time than this, we dial it again.
 FAIR_CHANCE_S = 2.0
 
 Search = Callable[[], Awaitable[dict[str, str]]]

@@ -33,7 +33,10 @@ class DialBack:
         self._timer_queue = timer_queue
 
     def established(self, connection: Connection) -> None:
-        """Schedule a dial back if a plain iroh node opened this connection through a relay."""
+        """Schedule our own dial to a Rust iroh node that has connected to us through a relay.
+
+        We need an outbound connection, because only the QUIC client can migrate to a direct path.
+        """
         if connection.inbound and connection.path == "relay" and connection.is_iroh:
             self._plan(connection, FIRST_PAUSE_S)
 

@@ -29,7 +29,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
-# Wait this long for a running dial before starting a second one. It covers three round trips on a bad link.
+# Give a running dial this long before dialling the peer again: three round trips on a bad network.
 HEALTHY_DIAL_S = 1.0
 # Timeout for dialling an address whose peer id is unknown. It is short because such addresses come from the
 # public DHT, where most are stale.
@@ -42,8 +42,8 @@ REPLACE_MARGIN_S = 0.5
 class DialScheduler:
     """Runs all outbound dials.
 
-    It calls ``established(connection, source)`` for each new connection. ``source`` says where we learned the
-    address, or is None if the address book already has it.
+    ``established(connection, source)`` is called for each new connection. ``source`` says where we learned
+    the address. None means that the address is already in the address book.
     """
 
     def __init__(

@@ -1,4 +1,7 @@
-"""Chooses which peer to evict from a full pool. Outbound, requested and pinned peers are spared."""
+"""Chooses which peer to evict from a full connection pool.
+
+A peer is exempt if we dialled it, or if the application requested or pinned it.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,12 @@ from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# This many pool slots are reserved for outbound, requested and pinned peers. To free a reserved slot, we may
-# evict an inbound peer even if it is a gossip neighbour.
+# This many pool slots are reserved for peers that we dial or that the application requests or pins. To free a
+# reserved slot, we may evict an inbound peer even if it is a gossip neighbour.
 RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # At most a fifth of the pool's slots are reserved, which matters in small pools.
-GRACE_S = 30.0  # A new peer is safe from eviction for this long, unless we need a reserved slot.
+# A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
+GRACE_S = 30.0
 CROWDED_S = 10.0  # While the pool is full, we evict one unused peer at this interval.
 
 

@@ -35,7 +35,7 @@ RETRY_S = 1.0
 # round trip, so this limits the error to 5 s.
 ANSWER_TIMEOUT_S = 10.0
 FRESH_S = 1.0  # Wait at least this long before asking a peer for its time again.
-# Our hello responses on each connection are limited to this rate and burst size.
+# We answer a peer's requests for our clock time at up to this rate and burst size, per connection.
 ANSWERS_PER_S, ANSWERS_BURST = 2.0, 8.0
 # When two processes share an endpoint id, we emit one event and suppress repeats for this long.
 DUPLICATE_KEPT_S = 300.0
@@ -44,7 +44,10 @@ MAX_DUPLICATES = 64  # We track at most this many reports of duplicate endpoint 
 
 @dataclass(eq=False, slots=True)
 class _HelloExchange:
-    """Tracks the hello requests and responses on one connection. Times are monotonic seconds."""
+    """Tracks our requests for the peer's clock time and process id on one connection.
+
+    Times are monotonic seconds.
+    """
 
     connection: Connection
     connected_at: float
@@ -56,11 +59,11 @@ class _HelloExchange:
     instance: int | None = None
     # The peer was provably running at this time, because it answered a request that we sent then.
     alive_at: float = -inf
-    # Add this offset to our monotonic time to get the peer's Unix time. Changes to our wall clock do not
-    # affect it.
+    # Add this offset to our monotonic time to get the peer's Unix time. The offset stays valid when our wall
+    # clock is adjusted.
     offset_s: float = 0.0
     is_copy: bool = False  # True once we have seen a second process with the peer's id.
-    # The peer tells us whether another process is using our endpoint id. This is its latest report.
+    # The peer's latest report on whether a second process is using our endpoint id.
     claim: CopyStatus = CopyStatus.NONE
 
     def is_pending(self, now: float) -> bool:
@@ -87,7 +90,7 @@ class Hellos:
         self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
 
     def established(self, connection: Connection) -> None:
-        """Send a hello request on all of the peer's connections, to detect two processes sharing its id."""
+        """Request the peer's process id on each connection, to detect processes sharing an endpoint id."""
         if not connection.is_iroh:
             exchanges = self._exchanges.setdefault(connection.peer, {})
             exchanges[connection] = _HelloExchange(connection, anyio.current_time())
@@ -95,7 +98,7 @@ class Hellos:
                 self._ask(exchange)
 
     def lost(self, connection: Connection) -> None:
-        """Stop the hello exchange on a closed connection and cancel its retry timer."""
+        """Stop requesting the peer's clock time on a connection that has closed."""
         exchanges = self._exchanges.get(connection.peer, {})
         if exchange := exchanges.pop(connection, None):
             self._context.timer_queue.cancel(exchange)
@@ -103,7 +106,7 @@ class Hellos:
                 del self._exchanges[connection.peer]
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Handle a QUIC datagram; anything but a hello message is ignored."""
+        """Handle a QUIC datagram that requests or reports a clock time. Other datagrams are ignored."""
         exchange = self._exchanges.get(connection.peer, {}).get(connection)
         if exchange is None or not self._is_on:
             return
@@ -134,7 +137,7 @@ class Hellos:
             self.refresh(peer)
 
     def is_waiting(self, patience_s: float) -> bool:
-        """Return whether any request for a peer's clock time still awaits a final response.
+        """Return whether we are still waiting for a peer's clock time or for its duplicate id check.
 
         Requests older than ``patience_s`` are ignored.
         """
@@ -211,8 +214,8 @@ class Hellos:
                 if not one.is_copy:
                     one.is_copy = True
                     self._report(peer, None)
-                    # Tell the remote process that another process uses its endpoint id. The warning travels
-                    # in a hello request, because only requests are retransmitted.
+                    # Warn the remote process that its endpoint id is in use twice. We put the warning in a
+                    # new request, because responses are not retransmitted.
                     self._ask(one)
 
     def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:

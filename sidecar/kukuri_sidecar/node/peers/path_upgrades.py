@@ -28,7 +28,7 @@ SILENT_S = 7.0
 
 
 class PathUpgrades:
-    """Probes for better paths to connected peers. It stays idle while none of them has a relay."""
+    """Probes for better paths to connected peers. No probes run unless some peer has a relay."""
 
     def __init__(
         self,

@@ -47,7 +47,7 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# A peer may have this many extra connections. Simultaneous dials cause at most two; more suggest a bug.
+# Limit on a peer's connections beyond the first. Simultaneous dials add at most two; more suggest a bug.
 MAX_SPARE_CONNECTIONS = 3
 HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
 
@@ -199,7 +199,7 @@ class PeerPool(Service):
 
     @property
     def dialled_for_topics(self) -> tuple[EndpointId, ...]:
-        """Outbound peers, connected or still being dialled, that the application did not request."""
+        """The peers that we have dialled or are dialling for gossip, rather than for the application."""
         return tuple(
             endpoint_id
             for endpoint_id, peer in self._peers.items()
@@ -340,7 +340,7 @@ class PeerPool(Service):
         await self._dials.reach(endpoint_id, timeout_s)
 
     def peer_at(self, address: SocketAddr) -> EndpointId | None:
-        """Return the connected peer whose connection goes to ``address``."""
+        """Return the id of the peer that is connected at ``address``, or None if there is no such peer."""
         for endpoint_id, peer in self._peers.items():
             if any(connection.address == address for connection in peer.connections):
                 return endpoint_id
@@ -533,7 +533,7 @@ class PeerPool(Service):
         self._tell_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Pass a received QUIC datagram to the hole punching protocol and the clock exchange (``hellos``)."""
+        """Pass a received QUIC datagram to its two possible handlers: hole punching and clock queries."""
         self._punches.noted(connection, data)
         self.hellos.noted(connection, data)
 

@@ -49,11 +49,11 @@ PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
 
 
 def supersedes(new: Connection, old: Connection) -> bool:
-    """Return whether both sides will see ``new`` as replacing ``old``, rather than as a simultaneous dial.
+    """Return True if ``new`` replaces ``old``, or False if the two count as simultaneous dials.
 
-    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. A plain iroh node needs
-    no such gap, because it always sends on its newest connection. For such a node, it is enough that we
-    dialled ``new`` after ``old`` was established.
+    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. A Rust iroh node always
+    sends on its newest connection. With such a peer, it is enough that we dialled after ``old`` was
+    established.
     """
     is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
     return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S

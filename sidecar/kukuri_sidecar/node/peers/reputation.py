@@ -33,7 +33,10 @@ class Standing(Struct, frozen=True):
 
 
 class Reputation:
-    """Tracks the application's blocks and pins, and scores peer behaviour. Calls ``on_ban`` on a ban."""
+    """Decides which peers to refuse, based on their behaviour and on the application's block list.
+
+    ``on_ban`` is called when a peer is banned for misbehaving.
+    """
 
     def __init__(self, rng: Rng) -> None:
         self.opinions = Opinions()

@@ -9,8 +9,8 @@ from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-# These sources supply unsigned addresses, which this module filters. Discovery providers are not listed,
-# because they filter their own results.
+# Addresses from these sources are unsigned, so this module filters them. Address lookups (DHT, DNS, ...) are
+# not listed, because they filter their own results.
 HEARSAY = ("gossip",)
 
 
@@ -19,8 +19,8 @@ def worth_learning(
 ) -> tuple[Iterable[HostPort | SocketAddr], tuple[str, ...]]:
     """Return the addresses and relays in ``hint`` that are safe to store.
 
-    Hints from the application are not filtered. A gossiped private address must share a network with one of
-    ``own_addresses``. Pass None to skip that check.
+    Hints from the application are not filtered. A private address learned by gossip must be in one of our own
+    networks. That check is skipped if ``own_addresses`` is None.
     """
     hosts: Iterable[HostPort | SocketAddr] = hint.hosts
     relays = hint.relay_urls

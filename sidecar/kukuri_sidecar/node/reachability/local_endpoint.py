@@ -1,4 +1,4 @@
-"""Tracks our own addresses and relay, and formats them for status events, gossip, records and tickets."""
+"""Tracks our own addresses and relay, and encodes them for the application and for other peers."""
 
 from __future__ import annotations
 

@@ -25,8 +25,8 @@ MIN_SILENT_HOSTS = 2
 MIN_DENIED = 3
 PAUSE_S = 10.0  # Wait at least this long between two UDP probes, and likewise between two TCP probes.
 LOOK_S = 0.5  # While our datagrams go unanswered, the detector should be polled at this interval.
-# A gap between two polls counts as at most this much network silence. A longer gap may only mean that our
-# process was busy or suspended.
+# Each poll adds at most this many seconds to the measured time without a UDP response. A longer gap between
+# polls may only mean that our process was busy or suspended.
 LONGEST_LOOK_S = 1.5
 
 
@@ -72,9 +72,10 @@ class UdpBlockDetector:
         """Forget whether UDP is blocked. Call this after moving to another network."""
         self.udp = Udp.UNKNOWN
         self._looked_at = now
-        # Our datagrams have gone unanswered for this many seconds. It is None if we expect no response.
+        # Seconds for which our datagrams have gone unanswered, or None if we expect no response.
         self._silent_s: float | None = None
-        # A TCP response counts as proof of being online only if it arrived at or after this time.
+        # Only TCP responses since this time prove that we are online. None means that UDP is getting
+        # responses, so no proof is needed.
         self._proof_from: float | None = now
         self._denied_from = self._before.denied
         self._asked_hosts_at = self._asked_server_at = -inf

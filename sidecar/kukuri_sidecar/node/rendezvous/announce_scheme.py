@@ -45,11 +45,11 @@ EAGER_INTERVAL_S = 8.0
 # If we have a relay, we poll the DHT less often after this long without a neighbour. New topic members can
 # still dial us through the relay.
 EAGER_FOR_S = 300.0
-# Normal pause between DHT polls. When a new topic member dials us, we must dial back before its NAT mapping
-# expires (30 s).
+# Normal pause between DHT polls. To connect through NATs, we must find and dial a new topic member within 30
+# s of its dial to us. After that, the member's NAT mapping expires.
 QUIET_INTERVAL_S = 25.0
-# Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. Polling continues so that a
-# partitioned swarm heals within a minute.
+# Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. We keep polling so that disconnected
+# groups of topic members find each other within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
 # An announce goes to the 8 closest DHT nodes. We poll only the closest few, because other topic members may
@@ -136,10 +136,10 @@ class AnnounceScheme:
         return key == self._polled_key and bool(self._polled) and all(self._polled.values())
 
     async def _poll(self, key: Target) -> list[SocketAddr]:
-        """Return the peers that one DHT node per address family stores under ``key``.
+        """Ask one DHT node per address family for the peers under ``key``, and return these peers.
 
-        A working node returns at least our own address. If a node returns nothing, we drop it and query the
-        next node.
+        We have announced ourselves, so a working node returns at least our own address. After an empty
+        response, we stop polling that node and ask the next.
         """
         found: list[SocketAddr] = []
         for is_v6, nodes in self._polled.items() if self._can_poll(key) else ():
@@ -187,7 +187,7 @@ class AnnounceScheme:
                     self._renew_at[key] = anyio.current_time() + pause_s
 
     def _select(self, key: Target, report: LookupReport) -> None:
-        """Choose the DHT nodes to poll. If none of them has our announce, schedule a new announce."""
+        """Pick the DHT nodes closest to ``key`` for polling. Re-announce if none stores our address."""
         nodes = sorted(report.closest, key=lambda node: key_of(node.node_id) ^ key_of(key))
         is_v6 = nodes[0].addr.is_ipv6
         self._polled[is_v6] = deque(nodes[:POLLED_NODES])
@@ -200,7 +200,10 @@ class AnnounceScheme:
         return AnnouncePeer(lookup, key, self._port, forwarded=self._forwarded())
 
     def _keys(self) -> list[Target]:
-        """Return the topic's currently valid infohashes, which rotate each epoch, with this epoch's first."""
+        """Return the topic's valid infohashes, starting with the current infohash.
+
+        The infohash changes every six hours. Near a change, both the old and the new value are valid.
+        """
         return [announce_key(self._topic_id, self._secret, e) for e in epochs_at(self._wall_ms() / 1000)]
 
 

@@ -41,8 +41,8 @@ MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-# Minimum pause before each early redial of an address. The actual pause is longer, because we redial only
-# when the DHT returns the address again.
+# Minimum pause before each of the first FIRST_REDIALS redials of an address. The actual pause is longer,
+# because we redial only when the DHT returns the address again.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
 # We redial one IP address at most this many times every ASK_AGAIN_S seconds, counting all its ports together.
@@ -50,10 +50,10 @@ REDIALS_PER_HOST = 6
 
 
 class CandidateListener(Protocol):
-    """The callbacks that rendezvous needs from the topic service."""
+    """The callbacks through which the search for topic members reports the peers that it finds."""
 
     def met(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Offer ``peer`` to the topic as a possible member that rendezvous has found."""
+        """Report a newly discovered peer that may be a member of the topic."""
 
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
         """Return whether the peer is our neighbour in the topic."""
@@ -79,7 +79,8 @@ class CandidateDialer:
     ) -> None:
         """Create the dialer for one topic.
 
-        ``unanswered`` is called after each dial timeout, with True if the address may belong to a newcomer.
+        ``unanswered`` is called after each dial timeout. The argument is True if the unresponsive peer may
+        have just joined the topic.
         """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
@@ -89,7 +90,8 @@ class CandidateDialer:
         self._own_addresses = own_addresses
         self._emit = emit
         self._counters = counters
-        # Key: a candidate that we have tried. Value: when we may try it again. The earliest time comes first.
+        # Key: an address or endpoint id that we have tried. Value: the earliest time for a retry. Entries are
+        # ordered by that time.
         self._asked: dict[Candidate, float] = {}
         # Number of recently dialled ports per IP address.
         self._per_host: Counter[str] = Counter()
@@ -165,7 +167,7 @@ class CandidateDialer:
         )
 
     def _can_be_dialled(self, candidate: Candidate) -> bool:
-        """Return False for an address that is our own or would exceed the dial queue or per-IP limit."""
+        """Return False if the address is ours, the dial queue is full, or the IP has had too many dials."""
         if isinstance(candidate, EndpointId):
             return True
         host = candidate.host
@@ -198,8 +200,8 @@ class CandidateDialer:
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
-            # A symmetric NAT uses new ports for every announce, so a new port rarely means a new topic
-            # member.
+            # A peer behind a symmetric NAT appears in the DHT with many ports. So a new port at a known IP
+            # counts as a new peer only while we have no neighbour.
             is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
             self._silent[address] = timeouts + 1, anyio.current_time()
             self._unanswered(is_new and not timeouts)

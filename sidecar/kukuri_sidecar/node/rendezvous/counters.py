@@ -1,4 +1,4 @@
-"""Counters of the search for topic members, over all topics and schemes."""
+"""Metrics about the search for topic members, summed over all topics."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class RendezvousCounters:
-    """Rendezvous totals since the node started."""
+    """Counts the searches for topic members, and their results, since the node started."""
 
     # Number of searches for topic members. Each DHT lookup counts once, and so does each poll of the custom
     # discovery providers.

@@ -20,14 +20,15 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
 
-# Wait this long before sending a trial Join to plain iroh nodes, which do not advertise their topics. The
-# delay leaves time to find a sidecar that does advertise the topic.
+# Rust iroh nodes do not advertise their topics by mDNS, so we send them a gossip Join to find out. We wait
+# this long first, in case a peer that does advertise the topic appears.
 GUESS_AFTER_S = 2.0
-# Each round of probing sends a trial Join to this many plain iroh nodes.
+# Each round sends a gossip Join to this many Rust iroh nodes on the LAN, to learn if they are in the topic.
 GUESSES = 2
-# A topic without neighbours sends trial Joins to plain iroh nodes at this interval.
+# While a topic has no neighbour, we send gossip Joins to Rust iroh nodes on the LAN at this interval.
 GUESS_EVERY_S = 10.0
-# Give up on a trial Join after this long, including the dial. A node outside the topic never replies.
+# Wait this long for a LAN node to answer our gossip Join, including the dial. A node outside the topic never
+# answers.
 ANSWER_S = 7.0
 # A node is probed again after this time, because it may have joined the topic meanwhile.
 GUESS_AGAIN_S = 600.0
@@ -49,7 +50,7 @@ class LocalNetworkRendezvous:
     # --- methods called by the rendezvous service ------------------------------------------------------
 
     def start(self, search: TopicSearch) -> None:
-        """Search for members of a topic, and advertise the topic's tag by mDNS."""
+        """Search the local network for members of a topic, and advertise our membership by mDNS."""
         running = self._searches.get(search.topic_id)
         if running and running.plan == search.plan:
             return
@@ -60,7 +61,7 @@ class LocalNetworkRendezvous:
         self._topics_changed()
 
     def stop(self, topic_id: TopicId) -> None:
-        """End the search for the topic's members, and stop advertising its tag by mDNS."""
+        """Stop searching the local network for the topic's members, and stop advertising the topic."""
         if self._searches.pop(topic_id, None):
             self._topics_changed()
 
@@ -73,7 +74,7 @@ class LocalNetworkRendezvous:
     # --- methods called by mDNS discovery --------------------------------------------------------------
 
     def tags(self) -> tuple[bytes, ...]:
-        """Return the topic tags for our mDNS record, the most recently joined topic first."""
+        """Return the short hashes that advertise our topics by mDNS, most recently joined topic first."""
         latest = list(reversed(self._searches.values()))[:MAX_TAGS]
         return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
 

@@ -19,8 +19,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 FIRST_PAUSES_S = (1.0, 2.0, 4.0)
 # We poll the discovery providers at this interval while the topic has fewer than CALM_NEIGHBORS neighbours.
 EAGER_INTERVAL_S = 10.0
-# We poll the discovery providers at this interval once the topic has CALM_NEIGHBORS neighbours. Polling
-# continues so that a partitioned swarm heals.
+# We poll the discovery providers at this interval once the topic has CALM_NEIGHBORS neighbours. We keep
+# polling so that disconnected groups of topic members find each other.
 CALM_INTERVAL_S = 60.0
 CALM_NEIGHBORS = 3
 # Pauses are randomised so that nodes do not all query a discovery provider's server at the same time.

@@ -72,11 +72,10 @@ class Rendezvous(Service):
             await anyio.sleep_forever()
 
     def start(self, search: TopicSearch) -> bool:
-        """Start searching for the topic's members with the rendezvous schemes in ``search.plan``.
+        """Start searching for the topic's members with the discovery methods in ``search.plan``.
 
-        Returns False if all these schemes need the DHT and the DHT is off. If the topic already has a search,
-        that search is replaced only if its plan differs. A plan without schemes ends the search and stops
-        advertising the topic on the local network.
+        Returns False if all these methods need the DHT and the DHT is off. A running search is replaced only
+        if the plan has changed. An empty plan ends the search, and we stop advertising the topic by mDNS.
         """
         if search.plan.schemes:
             self._nearby.start(search)
@@ -107,9 +106,9 @@ class Rendezvous(Service):
         return [OBSERVABLE[scheme] for scheme in in_use]
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
-        """Return the rendezvous schemes that each topic uses.
+        """Return the methods by which each topic searches for members, for the privacy report.
 
-        The ``provider`` scheme counts only while a discovery provider is registered.
+        The method ``provider`` is listed only while a custom discovery backend is registered.
         """
         has_providers = bool(self._providers.names("rendezvous"))
         return {

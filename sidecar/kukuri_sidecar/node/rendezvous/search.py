@@ -14,7 +14,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How members of a topic find each other: by which schemes, and with which shared secret."""
+    """Configures how members of a topic find each other. ``schemes`` lists the discovery methods to use."""
 
     schemes: tuple[Scheme, ...]
     # If set, only topic members that know this secret find each other.
@@ -22,11 +22,14 @@ class Plan:
 
 
 class TopicSearch(Struct, frozen=True):
-    """A request to find a topic's members, with callbacks to report them and to read the topic's state."""
+    """A request to find a topic's members.
+
+    The peers found are reported to ``topics``. The other callbacks read the topic's neighbours and messages.
+    """
 
     topic_id: TopicId
     plan: Plan
     topics: CandidateListener
     neighbors: Callable[[], Sequence[EndpointId]]
-    # Returns the hashes of the topic's latest messages, which the ``tracker`` scheme publishes.
+    # Returns the hashes of the topic's latest messages, for our distributed-topic-tracker record in the DHT.
     message_hashes: Callable[[], Sequence[bytes]]

@@ -58,8 +58,8 @@ RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
 # Pause between DHT reads while the topic has no neighbour.
 POLL_INTERVAL_S = 1.5
-# After POLL_EAGERLY_S, DHT reads slow down to this interval. We miss no topic member, because its record
-# stays readable for 1-2 minutes. The Rust tracker crate does not slow down.
+# After POLL_EAGERLY_S, we slow our DHT reads to this interval, unlike the Rust tracker crate. We still find
+# every topic member, because each member's record stays readable for 1-2 minutes.
 LATER_POLL_INTERVAL_S = 8.0
 # We poll the DHT at the short POLL_INTERVAL_S for this long after we start searching for topic members. The
 # Rust tracker crate has no such limit.
@@ -161,7 +161,7 @@ class TrackerScheme:
                             records.setdefault(record.publisher, record)
 
     def _choose(self, found: dict[Slot, dict[EndpointId, TrackerRecord]]) -> list[EndpointId]:
-        """Pick the peers that get a gossip Join from the topic members' DHT records.
+        """Choose which peers to send a gossip Join to, given the records found in the DHT.
 
         A record names its publisher and the publisher's neighbours. We prefer publishers because they were
         online recently.

@@ -18,10 +18,10 @@ class DirectListener(Protocol):
     """Receives the frames of direct message streams. Called on the event loop."""
 
     def max_frame_bytes(self) -> int:
-        """Return the size above which a frame is discarded."""
+        """Return the maximum size of a direct message frame. Larger incoming frames are discarded."""
 
     def received(self, link: GossipLink, frames: Sequence[bytes | SkippedFrame]) -> None:
-        """Handle frame bodies, and notices of frames that were discarded for their size."""
+        """Called with a peer's direct message frames. A ``SkippedFrame`` stands for an oversize frame."""
 
     def link_changed(self, link: GossipLink, lost: ConnectionLost | None = None) -> None:
-        """Handle a link that has opened, has ended its streams, or has closed with the reason ``lost``."""
+        """Called when a connection opens, starts closing or closes. ``lost`` is None until it closes."""

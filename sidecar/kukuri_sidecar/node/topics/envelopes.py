@@ -19,7 +19,7 @@ MAX_AGE_MS = 120_000  # Messages older than this are rejected, as they may be re
 MAX_AHEAD_MS = 30_000  # A timestamp may be this far in the future, to tolerate clock skew.
 AUTHOR_PER_S = 50.0  # We accept this many messages per second from each author.
 AUTHOR_BURST = 200.0
-# We send bursts of half the size that receivers accept, because network delay can merge two bursts.
+# Our burst limit is half of AUTHOR_BURST, because network delay can make two bursts arrive together.
 OWN_BURST = 100.0
 # A signed message waits in the send queue for at most this long. That is 30 s less than the maximum age that
 # receivers accept, to allow for transit time and clock skew.
@@ -28,10 +28,11 @@ MAX_AUTHORS = 10_000  # Rate limits are tracked for this many authors; the least
 
 
 class Mode(StrEnum):
-    """How a topic treats signed envelopes."""
+    """Whether a topic signs outgoing messages and verifies incoming messages."""
 
     RAW = "raw"  # Payloads are published and delivered unchanged.
-    # We sign a payload only if it repeats a recent one. Received signed messages are verified and unwrapped.
+    # We sign only repeated payloads, which peers would otherwise drop as duplicates. Received signed messages
+    # are verified and unwrapped.
     AUTO = "auto"
     SIGNED = "signed"  # We sign every payload, and we deliver and forward only signed messages.
 
@@ -118,7 +119,10 @@ class Envelopes:
         )
 
     def may_have_opened(self, topic_id: TopicId, envelope: Envelope) -> bool:
-        """Return True if the replay window contains this sequence number or has already moved past it."""
+        """Return whether we may have received this signed message before.
+
+        A sequence number that is too old for the replay window counts as received.
+        """
         return not self._windows.is_fresh((topic_id, envelope.author, envelope.session), envelope.seq)
 
     def _flaw(

@@ -39,31 +39,31 @@ CLOSE_GOODBYE = "close from disconnect"
 
 @dataclass
 class Traffic:
-    """Bytes sent and received in the streams of all links since the start."""
+    """Total stream bytes sent and received on all gossip connections since the node started."""
 
     bytes_in: int = 0
     bytes_out: int = 0
 
 
 class LinkOwner(Protocol):
-    """The callbacks through which a ``GossipLink`` reports to its owner."""
+    """The callbacks through which a gossip connection reports received frames and changes of state."""
 
     traffic: Traffic
 
     def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
-        """Handle message bodies of one topic, in order."""
+        """Called with the encoded gossip messages that the peer sent for one topic, in arrival order."""
 
     def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
         """Handle frames that were discarded because they exceed the topic's size limit."""
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Call ``link.return_credit`` after ``wait_s``, because the peer exceeds its rate."""
+        """Throttle the peer: wait ``wait_s`` before granting it more flow control credit."""
 
     def cancel_credit(self, link: GossipLink) -> None:
         """Cancel the ``return_credit`` call that ``hold_credit`` scheduled."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Handle forwarded payloads that were dropped from the link's send queue."""
+        """Called with other peers' payloads that we dropped for lack of bandwidth instead of forwarding."""
 
     def await_turn(self, link: GossipLink) -> None:
         """Call ``link.release`` when the upload cap allows the link to send."""
@@ -161,15 +161,15 @@ class GossipLink:
         self._goodbyes: set[int] = set()
         self._outgoing: dict[TopicId, _Outgoing] = {}
         self._batches: dict[TopicId, _FrameBatch] = {}
-        # Each entry is (stream id, offset, receipt): the receipt is notified once the stream is acknowledged
-        # up to the offset.
+        # Our sent messages that await a QUIC ACK. Each entry is (stream id, offset that the ACK must reach,
+        # tracker to notify).
         self._unacked: list[tuple[int, int, Receipt]] = []
         # The limit on unacknowledged bytes. ``_write`` adds room for one message of the maximum size.
         self._max_backlog_bytes = MAX_BACKLOG_BYTES
         # The number of bytes that were unacknowledged when the current batch of frames began.
         self._backlog_bytes = 0
         self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
-        # Bytes that may still be written before payloads have to wait in ``held``.
+        # We may write this many more bytes to QUIC. Further payloads are queued until bandwidth is free.
         self._window_bytes: float = inf
         self._reading: int | None = None
 
@@ -211,7 +211,7 @@ class GossipLink:
         self._put(topic_id, frame, receipts, is_last=is_last)
 
     def release(self, now: float, most: float = inf) -> int:
-        """Write up to ``most`` waiting payloads, as send window and upload cap allow; return how many."""
+        """Send up to ``most`` payloads that were waiting for bandwidth; return the number sent."""
         released = 0
         if not self._batches:
             self._look()
@@ -256,7 +256,7 @@ class GossipLink:
             self._judge_speed(now)
 
     def finish(self) -> None:
-        """End all our streams; the owner closes the connection once that is acknowledged."""
+        """End all our streams. The connection will be closed once the peer has acknowledged all data."""
         for topic_id in self.held.topics():
             self._put_held(topic_id)
         self.flush(anyio.current_time())
@@ -303,7 +303,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Add our own queued payloads for this topic to the final write before its stream ends."""
+        """Move our own waiting payloads for the topic into the last write before the stream ends."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
@@ -379,7 +379,7 @@ class GossipLink:
         self._hand_over(portion, now)
 
     def _hand_over(self, portion: _Portion, now: float) -> None:
-        """Pass frames to the owner and return their flow control credit as the rate limits allow."""
+        """Deliver received frames, and grant new flow control credit unless a rate limit is exceeded."""
         stream_id, topic_id, bodies, size, end = portion
         cap_s = self._bandwidth.down_wait_s(now)
         wait_s = self.intake.take(now, stream_id, len(bodies), size, cap_s)
@@ -441,8 +441,8 @@ class GossipLink:
         """On a QUIC acknowledgement, update the send window and receipts, then send waiting payloads."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # QUIC forgets finished streams, so ``acked`` may never reach ``offset``. To avoid a stall, a
-            # closed send window also reopens when the connection has no unacknowledged data.
+            # QUIC forgets finished streams, so we may never see the ACK for ``offset``. If that wait is
+            # blocking our sends, an empty send backlog counts as the ACK.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)
@@ -462,10 +462,10 @@ class GossipLink:
         self._owner.link_progressed(self)
 
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Tell the owner that the connection has closed.
+        """Report that the connection has closed.
 
-        If the peer closed it, buffered frames are still processed, because QUIC has already acknowledged
-        them.
+        After a close by the peer, we still process the frames in our receive buffer. QUIC has acknowledged
+        these frames, so the peer considers them delivered.
         """
         self._owner.link_closed(self, reason)
         if self._early and reason.by_peer:

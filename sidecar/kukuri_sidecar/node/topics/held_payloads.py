@@ -14,7 +14,8 @@ from kukuri_sidecar.wire.ids import MessageId, TopicId
 
 # A forwarded payload is dropped after waiting this long; the peer can get it elsewhere or request it.
 MAX_PASSING_WAIT_S = 2.0
-# If our own payloads wait this long, publishing should slow down. A busy CPU alone can cause waits of 1 s.
+# We tell the application to slow down once its payloads have been queued for this long. The value is well
+# above 1 s, because a busy CPU alone can cause a 1 s delay.
 LATE_S = 3.0
 
 
@@ -49,7 +50,8 @@ class HeldPayloads:
 
     def __init__(self, counters: HeldCounters) -> None:
         self.size = 0
-        # The link drains this list and announces each dropped payload with an IHave.
+        # Forwarded payloads that we dropped. The caller drains this list and sends the peer their ids
+        # (IHave), so that the peer can still request them.
         self.dropped: list[HeldPayload] = []
         self._counters = counters
         self._own: _Queues = {}

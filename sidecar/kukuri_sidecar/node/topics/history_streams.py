@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # The header of the history stream has this value in place of a topic id.
 HISTORY_STREAM = TopicId(b"kukuri-sidecar/history/1".ljust(32, b"\0"))
 HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 64
-# We send past messages at no more than a tenth of the frame rate that a peer accepts by default.
+# We send each peer past messages at up to this rate, which is a tenth of a peer's default receive limit.
 FRAMES_PER_S = 100.0
 # We pause sending past messages while a connection has this many unacknowledged bytes.
 BUSY_BYTES = 32 * 1024
@@ -37,7 +37,7 @@ class HistoryListener(Protocol):
 
 
 class HistoryStreams:
-    """Sends and receives history frames. ``listener`` stays None until some topic enables history."""
+    """Carries the frames that sync past messages. ``listener`` is None until a topic enables history."""
 
     def __init__(self, links: Links, bandwidth: Bandwidth, may_offer: Callable[[EndpointId], bool]) -> None:
         self.listener: HistoryListener | None = None
@@ -55,7 +55,7 @@ class HistoryStreams:
         return not self._bandwidth.up_wait_s(now) and rate.take(now)
 
     def offer(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Tell the peer that we keep the topic's history, but only if the peer is a sidecar."""
+        """Tell the peer that we store the topic's past messages. Rust iroh nodes are not told."""
         if self._may_offer(peer):
             self._write(peer, topic_id, control_body(OURS | Capability.HISTORY))
 

@@ -14,9 +14,9 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, sample
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Maximum number of candidates per topic: room for 64 bootstrap peers and 64 peers discovered later.
+# Each topic remembers this many peers to join through: 64 bootstrap peers plus 64 discovered peers.
 MAX_CANDIDATES = 128
-# Each attempt sends a Join to this many candidates, as the kukuri app does.
+# Each attempt to join a topic sends a gossip Join to this many peers, as the kukuri app does.
 CANDIDATES_PER_ATTEMPT = 4
 # A join attempt needs a timeout, because a Rust node that is not in the topic never answers a Join.
 ATTEMPT_TIMEOUT_S = 5.0
@@ -68,12 +68,12 @@ class JoinSupervisor:
 
     @property
     def deadline(self) -> float:
-        """When ``on_deadline`` must be called; ``inf`` while joined."""
+        """The monotonic time at which to call ``on_deadline``; ``inf`` while the topic has a neighbour."""
         return inf if self.neighbors else min(self._until, self._news_at)
 
     @property
     def next_attempt(self) -> float | None:
-        """Monotonic time of the next attempt; None while joined or during an attempt."""
+        """Monotonic time of the next join attempt; None if we have a neighbour or an attempt is running."""
         return None if self.neighbors or self._is_trying else self.deadline
 
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
@@ -127,14 +127,14 @@ class JoinSupervisor:
             self._hurry.take(now)
 
     def network_changed(self, now: float) -> None:
-        """Restart the schedule of an isolated topic, because failed candidates may be reachable now."""
+        """If the topic has no neighbour, retry joining now: the new network may reach more peers."""
         if not self.neighbors:
             self._failures = 0
             self._is_trying = False
             self._until = now
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
-        """Record a failed dial; the attempt ends when no candidate is left that could answer."""
+        """Record a failed dial. The join attempt ends early if all its peers are unreachable."""
         if self._is_trying and peer in self._asked:
             self._asked.discard(peer)
             if not self._asked:

@@ -18,8 +18,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
-# A neighbour must answer our probe within this time. Together with SILENCE_S, it adds up to our 15 s QUIC
-# dead-peer timeout.
+# A neighbour must answer our probe within this time. SILENCE_S + ANSWER_S equals the 15 s after which our
+# QUIC layer declares a peer dead.
 ANSWER_S = 5.0
 # After closing a broken connection, we wait this long before sending the peer a new gossip Join. The peer
 # must see the close first.
@@ -28,7 +28,7 @@ SLOW_TIMEOUT_S = 30.0  # A peer is disconnected if our send backlog to it stays 
 
 
 class Neighborhood(Protocol):
-    """The operations of the swarm that ``LinkWatch`` calls."""
+    """The gossip operations that ``LinkWatch`` needs to probe a neighbour and to reconnect."""
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
@@ -49,10 +49,10 @@ class LinkWatch:
         self._swarm = swarm
 
     def quiet(self, link: GossipLink) -> None:
-        """Close the link if the peer has no open stream on it after ``MUTE_TIMEOUT_S``.
+        """Close the connection if the peer has no open stream after ``MUTE_TIMEOUT_S``.
 
-        A superseded link is closed as soon as it is idle, even with open streams, because a Rust node never
-        ends its streams on an old connection.
+        A connection that has been replaced is closed once idle, even with open streams. This is needed
+        because a Rust iroh node never ends the streams of an old connection.
         """
 
         def judge(now: float) -> None:

@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class Links:
-    """The node's gossip links by peer. Closing a link is left to the caller."""
+    """Tracks each peer's gossip connections. This class never closes a connection; the caller must."""
 
     def __init__(self, own_id: EndpointId) -> None:
         self._own_id = own_id
@@ -23,7 +23,7 @@ class Links:
 
     @property
     def peers(self) -> tuple[EndpointId, ...]:
-        """Peers with a link."""
+        """The peers to which we have a gossip connection."""
         return tuple(self._written)
 
     @property
@@ -32,7 +32,7 @@ class Links:
         return tuple(self._written.values())
 
     def get(self, peer: EndpointId) -> GossipLink | None:
-        """Return the link to send on."""
+        """Return the connection on which we send to the peer, or None if the peer is not connected."""
         return self._written.get(peer)
 
     def spares(self, peer: EndpointId) -> tuple[GossipLink, ...]:
@@ -40,7 +40,7 @@ class Links:
         return tuple(self._spares.get(peer, ()))
 
     def of(self, peer: EndpointId) -> tuple[GossipLink, ...]:
-        """Return every link of the peer."""
+        """Return all gossip connections to the peer, including the receive-only connections."""
         written = self._written.get(peer)
         return (*([written] if written else ()), *self.spares(peer))
 
@@ -54,7 +54,10 @@ class Links:
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Add a link. If the peer already has one, make one of the two receive-only and return it."""
+        """Add a connection. We send on only one connection per peer, so a second makes one receive-only.
+
+        Returns the connection that has become receive-only, or None if ``link`` is the peer's first.
+        """
         older = self._written.get(link.peer)
         if older is None:
             self._written[link.peer] = link
@@ -65,9 +68,9 @@ class Links:
         return loser
 
     def remove(self, link: GossipLink) -> bool:
-        """Remove a link and return True if we were sending on it.
+        """Remove a connection; return True if it was the connection on which we send to the peer.
 
-        In that case, sending moves to the peer's newest open link.
+        In that case, sending moves to the peer's newest open connection.
         """
         spares = self._spares.get(link.peer, [])
         if link in spares:

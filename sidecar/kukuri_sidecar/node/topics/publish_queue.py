@@ -19,9 +19,11 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 MAX_QUEUED_MESSAGES = 64  # This many messages may wait in each topic that has no neighbour.
 MAX_OPEN_RECEIPTS = 1024  # Limit on published messages that await acknowledgement, over all topics.
-# The acknowledgement timeout equals the lifetime of the gossip cache, from which neighbours fetch payloads.
+# We wait this long for a message to be acknowledged. The message then leaves our gossip cache, so neighbours
+# can no longer fetch it.
 RECEIPT_TIMEOUT_S = 30.0
-# A message is ``acked`` once this many neighbours acknowledge it, or all recipients if there are fewer.
+# We report a message as ``acked`` once this many neighbours have acknowledged it. If we sent the message to
+# fewer neighbours, all of them must acknowledge it.
 CONFIRM_NEIGHBORS = 2
 
 
@@ -48,8 +50,8 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
 class Receipt:
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
-    A neighbour rejects a message whose timestamp ``signed_ms`` is too far from its own clock. Such a
-    neighbour counts in ``refused_by`` instead of ``acked_by``.
+    ``signed_ms`` is the message's timestamp, or None if the message is unsigned. A neighbour with too much
+    clock skew will reject that timestamp, so we count the neighbour in ``refused_by``, not ``acked_by``.
     """
 
     on_change: Callable[[Receipt], None]
@@ -174,7 +176,7 @@ class Receipts:
         return {"open_receipts": (len(self._open), MAX_OPEN_RECEIPTS)}
 
     def require_room(self) -> None:
-        """Raise LimitReached when ``MAX_OPEN_RECEIPTS`` are open."""
+        """Raise LimitReached if ``MAX_OPEN_RECEIPTS`` messages already await acknowledgement."""
         if len(self._open) >= MAX_OPEN_RECEIPTS:
             raise LimitReached(
                 "as many confirmations as allowed are awaited",

@@ -107,13 +107,14 @@ class Publisher:
         # All checks must come before signing. Signing uses up a sequence number, so a later failure would
         # leave a gap.
         content = payload
-        # A duplicate payload is signed to give it a new message id. If it must be queued, ``send_queue``
-        # signs it later, so that its timestamp does not expire in the queue.
+        # Peers would drop a repeated payload as a duplicate, so we sign it to get a new message id. Without
+        # neighbours, we postpone that signature so that its timestamp is fresh when we send.
         if is_signed or (is_repeat and topic.join.neighbors):
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
             name = message_id(content)
         if topic.join.neighbors:
-            if confirm:  # ``promised`` skips the limit on open receipts, which was already checked above.
+            # The limit on unacknowledged messages was checked above, so ``promised=True`` skips that check.
+            if confirm:
                 self._receipts.open(topic.topic_id, name, signed_at_ms(topic.mode, content), promised=True)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
             return Published(name, "accepted", len(takers))
@@ -176,7 +177,7 @@ class Publisher:
 
 
 def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
-    """Return None if a duplicate payload can be signed. Otherwise return advice for the error message."""
+    """Return advice for the DuplicateMessage error, or None if signing can make the payload unique."""
     if topic.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"
     if len(payload) > topic.max_signed_bytes:

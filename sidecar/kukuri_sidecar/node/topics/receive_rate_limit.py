@@ -44,11 +44,10 @@ class ReceiveRateLimit:
         return max(self._messages.charge(now, 0), self._bytes.charge(now, 0))
 
     def release(self, now: float, least_s: float = 0.0) -> tuple[dict[int, int], float]:
-        """Return (flow control credit to grant now per stream, seconds until the next call).
+        """Release part of the flow control credit that we are withholding from the peer.
 
-        The seconds are 0 when no credit remains withheld. During a long wait the credit is granted in steps,
-        so a peer that keeps sending is slowed to a steady rate, and a peer that stops gets all its credit
-        back.
+        Returns ({stream id: bytes to grant now}, seconds to wait before calling again). The wait is 0 once
+        all credit is released. Releasing in steps slows a fast sender to a steady rate.
         """
         left_s = max(self.debt_s(now), least_s)
         share = 1 / (1 + left_s / PORTION_S)

@@ -7,7 +7,7 @@ from typing import Protocol
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Larger messages are not stored in the history, because sending one would fill most of a link's send buffer.
+# We do not store messages above this size, because resending them would fill most of a peer's send queue.
 MAX_KEPT_ENVELOPE_BYTES = 256 * 1024
 
 

@@ -26,8 +26,8 @@ class RememberedPlan(Struct, frozen=True):
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    # Older versions reject the saved topics if ``schemes`` has more than two entries, so a third rendezvous
-    # scheme goes into this field.
+    # The third method of finding topic members, if any. It is stored apart from ``schemes``, because older
+    # versions cannot load a list of more than two.
     third_scheme: Scheme | None = None
 
     def __repr__(self) -> str:

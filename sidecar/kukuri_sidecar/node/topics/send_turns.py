@@ -32,7 +32,7 @@ class SendTurns:
         self._links.pop(link, None)
 
     def take(self, now: float) -> None:
-        """Let the links send in turn while the cap allows; the others keep waiting."""
+        """Send one payload per connection, round-robin, until the upload cap is reached."""
         links, self._links = self._links, {}
         while links and not self._bandwidth.up_wait_s(now):
             link = next(iter(links))

@@ -110,7 +110,7 @@ class SwarmCounters:
 
 
 class Swarm:
-    """Connects the gossip state machine to QUIC. Events raised while it runs are queued, not nested."""
+    """Runs the gossip state machine over QUIC. Events are queued, so the machine is never re-entered."""
 
     def __init__(
         self,
@@ -195,7 +195,7 @@ class Swarm:
         }
 
     def tree_links(self) -> tuple[int, int]:
-        """Count the eager and the lazy neighbours of all topics."""
+        """Return the numbers of Plumtree (eager, lazy) neighbours, summed over all topics."""
         return self._core.links()
 
     @property
@@ -239,7 +239,7 @@ class Swarm:
         return sum(link.connection.backlog() + link.held.size for link in self._links.written)
 
     async def wait_acknowledged(self) -> None:
-        """Wait until every link has acknowledged everything or has closed. The caller sets the timeout."""
+        """Wait until all connected peers have acknowledged all our data. There is no timeout."""
         while self.backlog_bytes:
             self._progress = anyio.Event()
             await self._progress.wait()
@@ -309,7 +309,7 @@ class Swarm:
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
-        # This must follow any Join in the batch, because only neighbours may offer us past messages.
+        # Only neighbours may offer past messages, so handle the offer after any Join in these frames.
         if offers_history and self.history.listener and self._announces:
             self.history.listener.offered(link.peer, topic_id)
 

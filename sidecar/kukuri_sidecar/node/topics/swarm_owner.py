@@ -1,4 +1,4 @@
-"""The callbacks through which the swarm reports to the topics service."""
+"""The callbacks through which the gossip layer reports neighbour changes, messages and failed dials."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class SwarmOwner(Protocol):
-    """Callbacks of the swarm; called on the event loop."""
+    """Receives the gossip layer's events. All methods are called on the event loop."""
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
-        """Handle a new neighbour."""
+        """Called when the peer becomes our gossip neighbour in the topic."""
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
-        """Handle the loss of a neighbour."""
+        """Called when the peer stops being our gossip neighbour in the topic."""
 
     def delivered(self, message: Delivered) -> None:
         """Handle a received message; called once per message."""
@@ -30,16 +30,16 @@ class SwarmOwner(Protocol):
         """Handle a message of ``size`` bytes that was discarded because it exceeds the topic's limit."""
 
     def linked(self, peer: EndpointId) -> None:
-        """Handle a new connection to the peer."""
+        """Called when a new connection to the peer is established."""
 
     def restart_history(self, peer: EndpointId) -> None:
-        """Restart the history exchange with a peer that has reconnected or has turned out to be a sidecar."""
+        """Sync past messages with the peer again, after it reconnects or first sends its capabilities."""
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
-        """Handle a failed dial."""
+        """Called when a dial to the peer has failed."""
 
     def max_message_bytes(self, topic_id: TopicId) -> int | None:
-        """Return the frame limit of a joined topic, None for any other topic."""
+        """Return the topic's maximum message size, or None if we have not joined the topic."""
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
         """Return the receipts that track acknowledgements of a message that we published."""

@@ -50,17 +50,19 @@ class JoinedTopic:
     messages_in: int = 0
     messages_out: int = 0
     invalid: int = 0
-    has_reported_size: bool = False  # True once ``topic.invalid`` has reported an oversize message.
+    # True once we have told the application about an oversize message in this topic.
+    has_reported_size: bool = False
     # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # A queued message that repeats an earlier payload is signed before sending, which changes its id. Key:
-    # the new message id. Value: the receipt that tracks the message's acknowledgements.
+    # Tracks the acknowledgements of queued duplicate payloads. We sign a duplicate to give it a new message
+    # id, and that new id is the key.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
-    # Hashes of the most recently delivered messages, which the ``tracker`` rendezvous scheme needs.
+    # Hashes of the latest delivered messages, for our distributed-topic-tracker record in the DHT. None until
+    # the topic uses that tracker.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # Earliest and latest timestamp of the signed messages delivered before history was enabled. We use this
-    # range to avoid delivering them again when we fetch a neighbour's history.
+    # The (earliest, latest) timestamps of the signed messages that we delivered without storing them, or None
+    # if there were none. We use the range to skip these messages when a neighbour resends them.
     unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property

@@ -248,7 +248,7 @@ class Topics(Service):
         ]
 
     def mode_of(self, topic_id: TopicId) -> Mode | None:
-        """Return the mode of a joined or paused topic, None for any other topic."""
+        """Return the topic's signing mode, or None if the topic is neither joined nor paused."""
         topic = self._topics.get(topic_id) or self._paused.get(topic_id)
         return topic.mode if topic else None
 
@@ -265,7 +265,7 @@ class Topics(Service):
         return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Give gossip our new addresses, and make every topic retry joining and heal partitions now."""
+        """After a network change, gossip our new addresses and try to reach lost topic members again."""
         if change & (NetworkChange.ADDRESSES | NetworkChange.HOME_RELAY):
             self.swarm.handle(SetOwnData(self._own_data()))
         if not change & (NetworkChange.MOVED | NetworkChange.ADDRESSES | NetworkChange.UDP_RETURNED):
@@ -390,7 +390,7 @@ class Topics(Service):
         self._deliveries.too_large(topic_id, peer, size)
 
     def linked(self, peer: EndpointId) -> None:
-        """Make a newly connected peer a join candidate of every topic that has no neighbour."""
+        """Try to join every topic that has no neighbour through this newly connected peer."""
         now = anyio.current_time()
         for topic in self._topics.values():
             if not topic.join.neighbors and topic.join.add([peer], now):
@@ -503,7 +503,7 @@ class Topics(Service):
                 self.swarm.let_go(peer)
 
     def _search(self, topic: JoinedTopic) -> None:
-        """Start searching for the topic's members. A running search restarts if its plan has changed."""
+        """Start searching for the topic's members, or restart the search if its configuration changed."""
         if self._rendezvous is None:
             return
         plan = topic.plan or Plan(tuple(self._config.rendezvous.schemes))

@@ -15,7 +15,7 @@ MAX_WAITING_BYTES = 512 * 1024  # Limit on bytes queued for one peer while it is
 
 
 class Frame(Struct, frozen=True):
-    """An encoded message, shared by all its recipients. ``GossipLink.queue`` explains the fields."""
+    """An encoded gossip message. One instance is shared by all peers that the message is sent to."""
 
     topic_id: TopicId
     data: bytes
