@@ -279,10 +279,10 @@ class DhtClient:
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
-        """Send ``find_node`` to the closest node so far if its response had an item but no node list.
+        """Send ``find_node`` to a node that returned an item but no node list, if it is the closest so far.
 
-        Our implementation omits the node list when its amplification limit leaves room only for the item. The
-        look-up does not wait for this query.
+        A node running our implementation omits the list if the response would exceed its amplification limit.
+        The look-up does not wait for the ``find_node`` response.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:

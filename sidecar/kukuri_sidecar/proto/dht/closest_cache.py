@@ -1,6 +1,6 @@
-"""Cache of the closest nodes of recent look-ups. The next look-up of the same target starts from them.
+"""Caches the closest nodes that each look-up found, as the starting point for the same target next time.
 
-So a record that is published every hour, or a topic that is polled, costs one round trip instead of four.
+A repeated look-up, such as an hourly republish, then takes one round trip instead of four.
 """
 
 from __future__ import annotations

@@ -242,7 +242,7 @@ class Engine:
 
     @property
     def network_size(self) -> int | None:
-        """The estimated number of nodes in the network."""
+        """The estimated number of nodes in the DHT; None until a look-up has provided a sample."""
         return self._client.size.nodes
 
     @property

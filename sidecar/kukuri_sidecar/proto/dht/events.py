@@ -135,10 +135,10 @@ class AnnouncePeer(Struct, frozen=True):
     port: int
     implied_port: bool = True
     forwarded: tuple[SocketAddr, ...] = ()
-    """Our port-forwarded external addresses. We announce a forwarded port instead of the source port.
+    """Our external addresses that a router forwards to us.
 
-    For each DHT node we pick the first address that matches the node's IP version and scope (public or
-    private).
+    For each DHT node we pick the first address with the node's IP version and scope (public or private). We
+    announce that address's port instead of our source port.
     """
 
 
@@ -156,15 +156,18 @@ class Cancel(Struct, frozen=True):
 
 
 class AddNodes(Struct, frozen=True):
-    """Add the addresses of DHT nodes to query. They come from bootstrap DNS names or the other IP family."""
+    """Add the addresses of DHT nodes to query.
+
+    They come from resolving the bootstrap host names, or from our DHT node for the other IP version.
+    """
 
     addrs: tuple[SocketAddr, ...]
     are_bootstrap: bool = False
-    """Whether the addresses replace the bootstrap list, which is used when no node is known."""
+    """If True, ``addrs`` replaces our list of bootstrap nodes."""
 
 
 class PublicAddressSeen(Struct, frozen=True):
-    """Another protocol has confirmed our public address, which overrides what DHT nodes have reported."""
+    """Our public address was confirmed outside the DHT. It replaces the address that DHT nodes reported."""
 
     addr: SocketAddr
 
@@ -270,7 +273,7 @@ class LookupReport:
     first_s: float | None
     """Seconds from the start of the look-up to its first item or peer; None if it found nothing."""
     first_depth: int | None
-    """Number of hops to the node that had the first item or peer."""
+    """Number of hops to the node that returned the first item or peer; None if nothing was found."""
     closest: tuple[NodeInfo, ...]
     """The closest nodes that answered. If any nodes accepted a put or announce, only those are listed."""
     write: WriteReport | None = None

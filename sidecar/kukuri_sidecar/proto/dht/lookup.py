@@ -57,7 +57,7 @@ class Candidate:
         self.depth = depth
         """Number of hops that led to this node."""
         self.network: str | None = None
-        """The node's public /24 or /64 network; a look-up takes only one candidate per network."""
+        """The node's /24 or /64, to allow one candidate per network; None if that limit does not apply."""
         self.state = QueryState.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
@@ -140,7 +140,7 @@ class Lookup:
 
     @property
     def is_exhaustive(self) -> bool:
-        """Whether the look-up found the closest nodes before it reached its query limit."""
+        """Whether this is an iterative look-up that has not been cut short by its query limit."""
         return not self.is_single_query and self.questions < self._goal.max_questions
 
     # --- adding candidate nodes and choosing which to query --------------------------------------------
@@ -265,10 +265,10 @@ class Lookup:
     # --- private helpers -------------------------------------------------------------------------------
 
     def _is_enough(self, latest: Candidate, answered: int, regions: set[str]) -> bool:
-        """Return whether enough of the closest nodes have answered to satisfy the look-up's ``Goal``.
+        """Return whether enough of the closest nodes have answered to end the look-up.
 
-        ``answered`` is the number of these nodes, and ``latest`` is the farthest of them. ``regions``
-        collects their address blocks (IPv4 /6 or IPv6 /32) over successive calls.
+        Call this for each node that answered, closest first: ``latest`` is the node and ``answered`` is the
+        count so far. The node's address block (IPv4 /6 or IPv6 /32) is collected in ``regions``.
         """
         goal = self._goal
         if goal.regions:

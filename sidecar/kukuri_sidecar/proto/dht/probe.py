@@ -1,6 +1,6 @@
 """Pings DHT nodes to test whether our UDP datagrams get through.
 
-Every failed hole punch causes such a probe, so a probe on a working network costs only one ping.
+The test runs after every failed hole punch, so it must be cheap: on a working network it sends one ping.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ class QueryHandler:
     def take(self, sender: SocketAddr, query: krpc.Query, size: int, now: float) -> bool:
         """Answer an inbound query that was ``size`` bytes long.
 
-        Returns True if the sender could join the routing table but still has to be pinged first.
+        Returns True if the caller should schedule a ping, to verify the sender for the routing table.
         """
         if not self._hears(sender, now):
             return False

@@ -25,7 +25,7 @@ BUCKET_SIZE = 8
 # Size of each bucket's replacement cache, whose entries are called spares.
 MAX_SPARES = 8
 FRESH_S = 900.0  # BEP 5: a node is good for 15 minutes after its last answer
-RECHECK_S = 60.0  # pause before a contact that did not answer is pinged again
+RECHECK_S = 60.0  # We wait this long before pinging an unresponsive contact again.
 # A contact is removed after this many timeouts in a row. One timeout is enough if a replacement is cached.
 MAX_FAILURES = 3
 # A contact with a round-trip time above this may be replaced by a node that answers twice as fast.
@@ -176,7 +176,7 @@ class RoutingTable:
         return found
 
     def stalest(self) -> Contact | None:
-        """Return the contact that is next due for a liveness ping."""
+        """Return the contact that is next due for a liveness ping, or None if the table is empty."""
         return min(self, key=lambda contact: contact.check_at, default=None)
 
     def take_spare(self) -> NodeInfo | None:
@@ -191,8 +191,7 @@ class RoutingTable:
     def sparse_prefix(self) -> int | None:
         """Return the index of the farthest bucket with fewer than ``BUCKET_SIZE / 2`` contacts, or None.
 
-        The nearest bucket is skipped, because too few nodes are that close to our id for a refresh to fill
-        it.
+        The nearest bucket is skipped: its id range contains too few nodes to fill it.
         """
         for index, bucket in enumerate(self._buckets[:-1]):
             if 2 * len(bucket) < BUCKET_SIZE:
@@ -219,9 +218,10 @@ class RoutingTable:
     def _admits(self, bucket: list[Contact], info: NodeInfo) -> bool:
         """Return whether the limits on contacts per network and per IP address allow adding this node.
 
-        The limit per IP is ``contacts_per_host``, or one if the node's id violates BEP 42. Do not ping a
-        rejected node to verify it: two nodes that reject each other would answer each ping with a new ping
-        for ever.
+        The limit per IP is ``contacts_per_host``, or one if the node's id violates BEP 42.
+
+        Check this before pinging an unknown node that queried us. Otherwise two nodes that cannot add each
+        other would ping each other for ever.
         """
         host, count = info.addr.host, 0
         if _is_crowded(bucket, host):

@@ -70,7 +70,7 @@ class ItemStore:
     def put_immutable(
         self, target: Target, value: Encoded, own_id: DhtNodeId, now: float
     ) -> ErrorCode | None:
-        """Store a value under its hash, or return an error code."""
+        """Store a value under its hash. Returns None on success, or an error code if the store is full."""
         return self._keep(target, StoredItem(value, None, now + ITEM_S), own_id)
 
     def sweep(self, now: float) -> None:

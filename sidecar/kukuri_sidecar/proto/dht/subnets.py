@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 
-# BEP 42 exempts these IPv4 ranges, and 172.16/12 below, from its node id rule.
+# BEP 42 allows any node id in these local IPv4 ranges and in 172.16.0.0/12.
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # first byte of the IPv6 unique local range fc00::/7

@@ -122,7 +122,7 @@ class WriteRound:
         write.is_due = write.verdict is None and write.sends < MAX_SENDS
 
     def died(self, write: Write) -> None:
-        """Give up on one transmission of the write. If no other is pending, mark the write as unanswered."""
+        """Record that one transmission timed out. The write counts as unanswered once all of them have."""
         write.open -= 1
         if write.verdict is None and not write.open and not write.is_due:
             write.verdict = WriteVerdict.UNANSWERED

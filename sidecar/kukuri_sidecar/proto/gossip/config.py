@@ -32,7 +32,7 @@ class MembershipConfig:
     shuffle_interval_s: float = 60.0  # Time between two Shuffles, as in iroh-gossip.
     request_timeout_s: float = 0.5  # How long a Neighbor request waits for its answer, as in iroh-gossip.
 
-    # Send Neighbor requests for all free neighbor slots at once; iroh-gossip sends one request per event.
+    # Send Neighbor requests for all free neighbor slots at once, whereas iroh-gossip sends one at a time.
     parallel_requests: bool = True
     first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
     # Maximum delay between attempts to fill free neighbor slots; iroh-gossip waits for the next shuffle.
@@ -62,9 +62,10 @@ class MembershipConfig:
     # Limit on unanswered Neighbor requests (twice the active view), so that a flood of ForwardJoins cannot
     # make us dial every peer.
     max_pending: int = 10
-    max_joining: int = 64  # Limit on bootstrap peers contacted at once; equal to the limit of the RPC API.
-    # A peer's encoded addresses are ignored above this size. We send at most 256 bytes; iroh-gossip has no
-    # limit.
+    # Limit on the bootstrap peers that we contact at once. The RPC API accepts the same number.
+    max_joining: int = 64
+    # We ignore a peer's address list if its encoding exceeds this size. Our own list takes at most 256 bytes,
+    # but iroh-gossip sets no limit.
     max_peer_data_bytes: int = 1_024
     # Size limit of our encoded addresses: a Shuffle with the addresses of 8 peers must fit into one frame.
     max_own_data_bytes: int = 256
@@ -102,35 +103,38 @@ class BroadcastConfig:
     # The timeout is capped so that a lost payload is fetched before the user notices the delay.
     max_graft_timeout_s: float = 0.4
     min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
-    cut_s: float = 1.0  # The Graft timeout is shortened for this long after an eager neighbor leaves.
-    # The shortened Graft timeout after an eager neighbor leaves. That neighbor may have been our only source
-    # of payloads.
+    # After an eager neighbor leaves, we request missing payloads sooner than usual for this long.
+    cut_s: float = 1.0
+    # The Graft timeout just after an eager neighbor has left. It is short because that neighbor may have been
+    # the only peer that pushed payloads to us.
     cut_graft_timeout_s: float = 0.04
-    # The Graft timeout is the median delay from IHave to payload times this factor. The product approximates
-    # the 95th percentile.
+    # We multiply the median delay between an IHave and its payload by this factor to get the Graft timeout.
+    # The result approximates the delay's 95th percentile.
     graft_spread: float = 4.0
     # Graft timers are rounded up to a multiple of this interval, so that several fire in one wake-up.
     graft_tick_s: float = 0.005
     dispatch_s: float = 0.005  # IHave announcements are batched for this long, as in iroh-gossip.
-    # IHaves are batched for this long if the recipient is expected to get the payload from another peer.
+    # A longer batching delay for IHaves that are only a backup, because another peer should deliver the
+    # payload to the recipient.
     late_dispatch_s: float = 1.0
-    # We pick one message per interval of this length, and only its duplicates trigger Prunes. Pruning on
-    # concurrent messages, as iroh-gossip does, can split the broadcast tree.
+    # In each interval of this length, only the duplicates of one chosen message trigger Prunes. iroh-gossip
+    # prunes on every duplicate, so concurrent messages can split its broadcast tree.
     steer_s: float = 0.5
-    # Interval between prunings of the broadcast tree while we push payloads to all neighbors. It is longer
-    # than ``steer_s`` because delivery then hardly depends on the tree.
+    # Replaces the pruning interval ``steer_s`` while we push payloads to lazy neighbors too. Delivery then
+    # hardly depends on the broadcast tree, so we can prune less often.
     calm_steer_s: float = 5.0
     # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
     adopt_deliverer: bool = True
     # Do not send a payload to a peer that announced it to us; iroh-gossip sends it anyway.
     spare_holders: bool = True
-    # Switch to a path that is this many hops shorter. iroh-gossip uses 7; 2 did best in simulations.
+    # A lazy neighbor replaces an eager neighbor if its path from the publisher is this many hops shorter.
+    # iroh-gossip uses 7, but 2 did best in simulations.
     optimize_hops: int = 2
-    # Switch to a shorter path only after this many consecutive payloads confirm it (iroh-gossip: 1). With
-    # many publishers, switching at once would keep reshaping the tree and lose payloads.
+    # We switch to a neighbor with a shorter path only after it was shorter for this many payloads in a row.
+    # iroh-gossip switches at once, which with many publishers keeps reshaping the tree and loses payloads.
     optimize_after: int = 3
-    # Budget for sending lazy neighbors payloads instead of IHaves, in bytes per second. It covers 32 messages
-    # a second when flooding, or about 250 when using per-publisher trees.
+    # Rate limit, in bytes per second, on the small payloads that we push to lazy neighbors in place of
+    # IHaves. It allows 32 flooded messages a second, or about 250 once redundant links are skipped.
     copies_bytes_s: float = 32_768.0
     # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
     max_copied_bytes: int = 1_024
@@ -164,23 +168,28 @@ class BroadcastConfig:
 
 @dataclass(frozen=True, slots=True)
 class ProbeConfig:
-    """Parameters of partition detection (see ``probe``), chosen by simulation."""
+    """Parameters for detecting network partitions of a topic. The defaults were chosen by simulation."""
 
     enabled: bool = True
     interval_s: float = 20.0
-    # Minimum age of the message that a partition probe announces. All topic members should have it by then.
+    # To detect a partition, we ask whether a non-neighbor lacks one of our recent messages. The message must
+    # be at least this old, so that it has had time to reach every connected member.
     min_age_s: float = MIN_PROBE_AGE_S
-    # A partition probe announces no message older than this, because peers soon forget its id.
+    # Maximum age of a message that we announce to detect a partition. Peers soon forget the id of an older
+    # message, and would then request it even without a partition.
     max_age_s: float = 80.0
-    # Partition probes need a recent message. In an idle topic we instead send a Join to a known topic member
-    # at this interval.
+    # We detect partitions by announcing a recent message to a non-neighbor. An idle topic has no such
+    # message, so we send the non-neighbor a Join instead, at this interval.
     quiet_interval_s: float = 60.0
     # A topic without recent messages sends periodic Joins only while it has fewer neighbors than this.
     quiet_neighbors: int = 3
     join_interval_s: float = 5.0  # Minimum time between two Joins that are sent to heal a partition.
-    # Current and former neighbors kept per topic as probe targets; the oldest are evicted.
+    # We remember this many current and former neighbors per topic, to reach them again after a network
+    # partition. The oldest are evicted.
     max_remembered: int = 256
-    max_discovered: int = 64  # Peers from discovery kept per topic as probe targets; the oldest are evicted.
+    # We remember this many discovered peers per topic, and contact them to detect network partitions. The
+    # oldest are evicted.
+    max_discovered: int = 64
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Sends small payloads ("copies") to lazy neighbors in place of IHaves, because either takes one packet.
+"""Pushes small payloads ("copies") to lazy neighbors too, because an IHave would also cost one packet.
 
 A message then takes the shortest path to every peer instead of following the broadcast tree. A peer must
 advertise support for copies, because iroh-gossip would answer each duplicate with a Prune.
@@ -15,13 +15,12 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
-# Each message counts as at least this many bytes in the rate limit, to cover per-packet costs.
+# The rate limit charges at least this many bytes per message, because even a tiny message costs a packet.
 LEAST_BYTES = 1_024
-# Only this fraction of a payload's bytes counts against the rate limit if it follows a per-publisher tree.
-# Such a payload goes to fewer neighbors than a flooded one.
+# Once a publisher has its own broadcast tree, its payloads go to fewer neighbors than when flooded. The rate
+# limit then charges only this fraction of their bytes.
 TREE_SHARE = 1 / 16
-# The token bucket may go into debt by about this many seconds of tokens. The cap lets it recover soon after a
-# burst.
+# The token bucket may go into debt by at most this many seconds of refill, so it recovers soon after a burst.
 MAX_DEBT_S = 1.0
 
 
@@ -41,9 +40,10 @@ class Copies:
         self._is_calm = True
 
     def is_copy(self, sender: EndpointId, content: bytes) -> bool:
-        """Return whether a lazy neighbor sent this payload in place of an IHave.
+        """Return whether ``sender`` may have pushed this payload on a lazy link, in place of an IHave.
 
-        If not, the neighbor sent the payload because it considers us an eager peer.
+        Our PlumTree extension allows that for small payloads. Any other push means that ``sender`` considers
+        the link eager.
         """
         return self.covers(content) and self.is_taker(sender)
 

@@ -32,7 +32,7 @@ class DownReason(StrEnum):
 class JoinTopic(Struct, frozen=True):
     """Join a topic, or contact more peers if it is already joined. The caller must retry a failed join.
 
-    ``max_message_bytes`` must be the same in the whole swarm; it has no effect on a topic that is already
+    All members of the topic must use the same ``max_message_bytes``. The value is ignored if we have already
     joined.
     """
 
@@ -97,14 +97,17 @@ class SetBlocked(Struct, frozen=True):
 
 
 class PeersDiscovered(Struct, frozen=True):
-    """Discovery found these members of the topic. They are only stored, as targets for partition probes."""
+    """Peer discovery found these members of the topic.
+
+    We do not dial them now. We remember them, and may contact them later to detect a network partition.
+    """
 
     topic_id: TopicId
     peers: tuple[EndpointId, ...]
 
 
 class NetworkChanged(Struct, frozen=True):
-    """Our addresses changed or the system woke up: probe every topic for partitions soon."""
+    """Our addresses changed or the system woke up, so check soon that no topic has become partitioned."""
 
 
 class SetActiveView(Struct, frozen=True):
@@ -122,7 +125,7 @@ class PayloadSkipped(Struct, frozen=True):
 
 
 class Withheld(Struct, frozen=True):
-    """The send queue to ``peer`` dropped a payload, so we should announce it with an IHave instead."""
+    """Our send queue for ``peer`` dropped a payload. We send an IHave, so that the peer can request it."""
 
     peer: EndpointId
     topic_id: TopicId
@@ -159,7 +162,7 @@ class Send(NamedTuple):
 
 
 class DropPeer(Struct, frozen=True):
-    """The topic no longer needs ``peer``. Finish the topic's stream, but keep the connection open."""
+    """The topic no longer needs ``peer``. End the topic's QUIC stream, but keep the connection open."""
 
     peer: EndpointId
     topic_id: TopicId

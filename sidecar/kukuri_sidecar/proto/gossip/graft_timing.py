@@ -12,13 +12,13 @@ SAMPLES = 64  # The Graft timeouts are computed from this many recent delays bet
 # The Graft timeout is a weighted average of the configured and the measured value. The configured value
 # weighs as much as this many samples.
 PRIOR = 32
-# Timeouts are recomputed only once per this many samples, because sorting the samples costs 3 µs.
+# We recompute the Graft timeouts only after this many new samples, because finding the median costs 3 µs.
 REFRESH_EVERY = 8
-# Threshold on the fraction of payloads that arrive after their IHave. Below it, an IHave without a payload
-# probably means loss, so we use the minimum Graft timeout.
+# If less than this fraction of payloads arrives after the IHave, an announced but missing payload is probably
+# lost. We then use the minimum Graft timeout.
 RARE = 1 / 16
-# We remember this many payloads that we fetched by Graft. A later duplicate shows how late the original was,
-# and that delay adjusts the Graft timeout.
+# We remember this many payloads that we fetched by Graft. If the regular eager push still arrives, its delay
+# becomes a sample for the Graft timeout.
 MAX_REMEMBERED_REPAIRS = 256
 
 
@@ -44,7 +44,7 @@ class GraftTiming:
 
     @property
     def timeout_s(self) -> float:
-        """Seconds from the first announcement to the first Graft."""
+        """How long to wait for an announced payload before requesting it with a Graft."""
         if self._late < RARE and self._config.adaptive_graft:
             return self._config.min_graft_timeout_s
         return self._patience_s
@@ -59,7 +59,7 @@ class GraftTiming:
 
     @property
     def repairs(self) -> int:
-        """Number of payloads fetched by Graft that we still track, in case a delayed duplicate arrives."""
+        """Number of payloads that we fetched by Graft and whose regular eager push may still arrive."""
         return len(self._repairs)
 
     def repaired(self, message_id: MessageId, heard_at: float) -> None:
@@ -69,7 +69,11 @@ class GraftTiming:
             del self._repairs[next(iter(self._repairs))]
 
     def came_again(self, message_id: MessageId, now: float) -> None:
-        """Handle a duplicate payload. If we had fetched it by Graft, record how late the original was."""
+        """Handle a duplicate payload.
+
+        If we fetched the payload by Graft, this duplicate is the eager push that we stopped waiting for. Its
+        delay becomes a sample for the Graft timeout.
+        """
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)

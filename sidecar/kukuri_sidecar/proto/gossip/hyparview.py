@@ -50,7 +50,7 @@ class _Hold:
     """A connection that is kept open until ``deadline`` although the peer is not a neighbor."""
 
     deadline: float
-    # True if we chose this peer as a neighbor ourselves and are waiting for its answer.
+    # True if we asked the peer to become our neighbor; False if the connection serves another purpose.
     is_choice: bool
 
 
@@ -131,7 +131,7 @@ class HyParView:
         self._shuffle_delay_s = config.first_shuffle_s
         self._refill_at = inf
         self._refill_delay_s = config.first_refill_s
-        self._is_member = False  # Becomes True with our first neighbor and stays True.
+        self._is_member = False  # True if we have ever had a neighbor in this topic.
         self.due = self._shuffle_at
 
     # --- input from the application and the transport ----------------------------------------------------
@@ -220,14 +220,14 @@ class HyParView:
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
-        """Return whether ``sender`` is just joining the topic, as shown by its Join or by a ForwardJoin."""
+        """Return whether ``sender`` is new to the topic: it sent a Join, or a ForwardJoin introduced it."""
         if isinstance(message, Join):
             return True
         request = self._pending.get(sender)
         return request is not None and not request.is_choice
 
     def hold(self, peer: EndpointId, now: float, out: list[GossipEffect], *, is_choice: bool) -> None:
-        """Keep the connection to ``peer`` open for ``join_grace_s`` although it is not a neighbor."""
+        """Keep the connection to a non-neighbor open for ``join_grace_s``, so that the peer can answer."""
         self._holds.pop(peer, None)
         deadline = now + self._config.join_grace_s
         self._holds[peer] = _Hold(deadline, is_choice)
@@ -398,7 +398,7 @@ class HyParView:
     # --- timers: request timeouts and periodic Shuffles --------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Run everything that is due by ``now``."""
+        """Expire unanswered requests and idle connections; refill the active view and shuffle when due."""
         self._expire_requests(now, out)
         for peer in [peer for peer, hold in self._holds.items() if now >= hold.deadline]:
             del self._holds[peer]
@@ -586,7 +586,7 @@ class HyParView:
             return False
         deadline = now + self._config.request_timeout_s
         if self._config.answers_stay_pending and not is_choice:
-            deadline = inf  # In iroh-gossip, only requests that refill the active view time out.
+            deadline = inf  # Imitate iroh-gossip, where only requests that refill the active view time out.
         self._pending[peer] = Request(deadline, is_choice)
         self.due = min(self.due, deadline)
         self._learn(peer, data, out)

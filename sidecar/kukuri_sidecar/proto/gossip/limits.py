@@ -45,7 +45,7 @@ _ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0
 class GraftAnswers:
     """Limits how many Grafts we answer for each peer.
 
-    ``per_s`` is the limit per second, and ``of_one`` is the limit per message id.
+    A peer gets at most ``per_s`` answers per second, and may fetch the same payload ``of_one`` times.
     """
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")
@@ -89,7 +89,7 @@ class Total:
 
 @dataclass(slots=True)
 class PeerPolicy:
-    """The application's pinned and blocked peers, shared by all topics.
+    """The peers that we must keep as neighbors (``pinned``) or must refuse (``blocked``), in all topics.
 
     The dicts serve as ordered sets.
     """

@@ -64,7 +64,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         return missing
 
     def drop(self, message_id: MessageId, missing: MissingPayload) -> None:
-        """Stop waiting for a payload, and release its share of every limit."""
+        """Stop waiting for a payload, so that it no longer counts against the limits on missing payloads."""
         del self[message_id]
         self._total.used -= 1
         peers = list(missing.sources)
@@ -86,7 +86,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
                 self.drop(message_id, missing)
 
     def close(self) -> None:
-        """Release this topic's share of the limit that spans all topics."""
+        """Forget this topic's missing payloads, and subtract them from the count that all topics share."""
         self._total.used -= len(self)
         self.clear()
 

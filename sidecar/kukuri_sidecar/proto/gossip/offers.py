@@ -11,8 +11,8 @@ from math import inf
 from kukuri_sidecar.proto.gossip.config import MIN_PROBE_AGE_S
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# A new neighbor first announces its cached, older messages. We expect those IHaves within this time, which is
-# long enough for a retransmission.
+# A new neighbor starts by announcing its cached messages, which may predate our join. We filter its IHaves
+# for this long, which allows for one retransmission.
 OFFER_S = 0.5
 
 
@@ -21,16 +21,16 @@ class Offers(dict[EndpointId, float]):
 
     Key: a new neighbor. Value: the time at which we stop filtering its IHaves.
 
-    We filter only during our first ``past_s`` seconds in the topic; after that, the old messages have left
-    all caches. Pass 0 if peers do not announce cached messages.
+    ``past_s`` is how long peers cache a message, or 0 if they do not announce cached messages. Once we have
+    been in the topic for that long, no old message is left to filter out.
     """
 
     __slots__ = ("_entered_at", "_past_s")
 
     def __init__(self, past_s: float) -> None:
         self._past_s = past_s
-        # When we got our first neighbor. Losing a connection sets this to -inf, which turns off the filtering
-        # of old messages.
+        # The time at which we got our first neighbor in the topic. It becomes -inf when a connection is lost,
+        # so that we accept IHaves for old messages and can catch up.
         self._entered_at = inf
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
@@ -40,15 +40,15 @@ class Offers(dict[EndpointId, float]):
             self[peer] = now + OFFER_S
 
     def is_past(self, now: float) -> bool:
-        """Return whether we joined so recently that an IHave from a non-neighbor must predate our join.
+        """Return whether we joined the topic less than ``MIN_PROBE_AGE_S`` ago.
 
-        Non-neighbors send IHaves only to detect partitions. They announce messages that are at least
-        ``MIN_PROBE_AGE_S`` old.
+        Non-neighbors announce only messages of at least that age, to detect partitions. During this period
+        their IHaves therefore refer to messages from before we joined.
         """
         return self._entered_at <= now < self._entered_at + MIN_PROBE_AGE_S
 
     def cut_off(self) -> None:
-        """Stop ignoring IHaves for old messages, because we lost a connection and may have missed some."""
+        """Accept IHaves for old messages from now on, to recover what a lost connection made us miss."""
         self._entered_at = -inf
         self.clear()
 
@@ -59,10 +59,10 @@ class Offers(dict[EndpointId, float]):
         seen: Container[bytes],
         now: float,
     ) -> tuple[tuple[MessageId, int], ...]:
-        """Return the IHave ``items`` without the messages that predate our join.
+        """Return the IHave ``items`` without the messages that were published before we joined the topic.
 
         The items are in chronological order, so we drop everything before the first id that we have seen.
-        ``sender`` must be a key of this dict.
+        Call this only while ``sender`` is being filtered (``sender in self``).
         """
         if now < self[sender]:
             known = next((i for i, (message_id, _) in enumerate(items) if message_id in seen), None)

@@ -45,7 +45,7 @@ class PassiveView:
 
     @property
     def reserve(self) -> int:
-        """Number of evicted peers that are kept as a fallback."""
+        """Number of evicted peers that we remember in case the passive view runs empty."""
         return len(self._reserve)
 
     def add(self, peer: EndpointId, data: bytes | None, source: EndpointId | None) -> list[EndpointId]:
@@ -75,7 +75,7 @@ class PassiveView:
         self.tips.pop(peer, None)
 
     def promote(self, peer: EndpointId) -> None:
-        """Remove a peer that became a neighbor from both the passive view and the reserve."""
+        """Remove a new neighbor from the passive view and from the fallback list of evicted peers."""
         self.remove(peer)
         self._reserve.pop(peer, None)
 

@@ -107,7 +107,8 @@ class PayloadCache:
     def __init__(self, *, keep_s: float, max_bytes: int) -> None:
         self._keep_s = keep_s
         self._max_bytes = max_bytes
-        self._order: deque[TopicPayloads] = deque()  # the topic of each cached payload, oldest first
+        # The eviction order: for each cached payload, oldest first, the per-topic cache that holds it.
+        self._order: deque[TopicPayloads] = deque()
         self.used_bytes = 0
 
     def put(self, shelf: TopicPayloads, message: Gossip, now: float) -> None:

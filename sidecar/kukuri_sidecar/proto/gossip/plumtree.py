@@ -37,15 +37,15 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 Peers = tuple[EndpointId, ...]
 
-# The hop count is a u16 on the wire. We stop counting at this value; iroh-gossip does not check for overflow.
+# We cap the hop count here because it is a u16 on the wire. iroh-gossip does not check for overflow.
 MAX_ROUND = 0xFFFF
-# We cache the forwarding targets for this many senders. A small cache suffices, because nearly all payloads
-# come from our own neighbors.
+# For each sender we cache the list of neighbors to forward its payloads to. This many lists suffice, because
+# nearly all payloads come from our few neighbors.
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# This special Graft asks a neighbor to forward all payloads again, including those that we normally get from
-# another peer. We send it after losing a neighbor.
+# A neighbor does not forward us payloads that we get from another peer. When we lose a neighbor, this special
+# Graft asks the remaining neighbors to forward everything again.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -133,18 +133,18 @@ class PlumTree:
         )
         self._missing = MissingPayloads(config, missing_total)
         self._undelivered = UndeliveredAnnouncements(config.missing_s)
-        # The id of the one message whose duplicates currently trigger Prunes. Pruning on several messages at
-        # once would split the tree.
+        # The id of the only message whose duplicates currently trigger Prunes. Pruning for several concurrent
+        # messages could disconnect the broadcast tree.
         self._steering: bytes = b""
-        # At this time ``_steering`` expires, and the next new message replaces it.
+        # After this time, the next new message becomes the one whose duplicates trigger Prunes.
         self._steers_until = -inf
         # True while we push payloads to all neighbors, lazy ones included. We then prune less often, because
         # delivery hardly depends on the tree.
         self._is_flooding = False
         # Until this time the Graft timeout is shortened, because an eager neighbor has left.
         self._cut_until = -inf
-        # Tracks a possibly shorter path: (neighbor that announced fewer hops, neighbor that it would replace,
-        # number of consecutive observations).
+        # A lazy neighbor with a shorter path that may soon replace an eager neighbor, as (lazy neighbor,
+        # eager neighbor, number of consecutive payloads for which the path was shorter).
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -171,19 +171,19 @@ class PlumTree:
             self._announce((peer,), MessageId(message_id), hops, now)
 
     def withheld(self, peer: EndpointId, message_id: MessageId, hops: int, now: float) -> None:
-        """Send ``peer`` an IHave for a payload that its send queue dropped, if we still have the payload."""
+        """Announce a cached payload that our send queue dropped, so that ``peer`` can request it."""
         if message_id in self._cached:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """Stop ignoring IHaves for old messages, because we lost a connection and may have missed some."""
+        """Accept IHaves for old messages from now on, to recover what a lost connection made us miss."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
         """Remove a neighbor and forget its IHaves.
 
-        Other neighbors may be skipping payloads that we used to get from this one. We ask them to forward
-        everything again.
+        The remaining neighbors do not forward the payloads that we used to get from ``peer``, so we ask them
+        to forward everything again.
         """
         self._offers.pop(peer, None)
         if peer in self.eager:
@@ -199,7 +199,7 @@ class PlumTree:
                 out.append(Send(takers, self._topic_id, _SEND_ALL))
 
     def forget_promises(self, peer: EndpointId) -> None:
-        """Stop expecting payloads from ``peer``, because it cannot be reached."""
+        """Forget the IHaves of ``peer``, because we can no longer request the payloads from it."""
         self._missing.forget_peer(peer)
 
     def close(self) -> None:
@@ -348,7 +348,7 @@ class PlumTree:
     # --- timers and resource usage -----------------------------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Run everything that is due by ``now``."""
+        """Send the IHaves and Grafts that are due, and give up on overdue payloads."""
         for announcements in (self._announcements, self._late_announcements):
             if now >= announcements.due:
                 announcements.send(self.eager | self.lazy, out)
@@ -386,8 +386,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # Stop filtering this peer's IHaves for messages that predate our join. Such IHaves arrive only on a
-        # new link, and this link has already carried payloads.
+        # On a new link we ignore IHaves for messages published before we joined. This link has already
+        # carried payloads, so it no longer needs that filter.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -397,8 +397,8 @@ class PlumTree:
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
         """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        A small payload may have been sent in place of an IHave. In that case we change the link only for the
-        message that currently shapes the tree (``_steering``).
+        Small payloads are pushed on lazy links too, so they often arrive there first. To keep the tree
+        stable, only one such message per interval (``_steering``) may change a link.
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -420,23 +420,23 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Decide whether this new message becomes the only one whose duplicates trigger Prunes."""
+        """Choose the message whose duplicates trigger Prunes: this new message or the previous choice."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):
             self._steering = message_id
-            # Prune less often if all neighbors get full payloads anyway.
+            # While we push payloads to every neighbor, the tree hardly matters, so prune it less often.
             self._is_flooding = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
             self._steers_until = now + (
                 self._config.calm_steer_s if self._is_flooding else self._config.steer_s
             )
 
     def _steers(self, message_id: MessageId, now: float) -> bool:
-        """Return whether duplicates of this message may change the tree.
+        """Return whether duplicates of this message may change the broadcast tree.
 
-        Only the message with the smallest id in each ``steer_s`` interval qualifies. All nodes see about the
-        same messages, so they agree on it. Pruning on one message leaves a spanning tree, but pruning on
-        concurrent messages does not. That is why iroh-gossip must request one payload in five after a burst.
+        Pruning for several concurrent messages can disconnect the tree: after a burst, iroh-gossip has to
+        request one payload in five. We therefore prune for only one message per ``steer_s`` interval. Every
+        node picks the smallest message id, so the nodes usually pick the same message.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -460,8 +460,8 @@ class PlumTree:
     ) -> None:
         """Forward a new payload to the ``eager`` neighbors and announce it to the ``lazy`` neighbors.
 
-        There are two exceptions for small payloads. A lazy neighbor gets the payload itself if it supports
-        that. A neighbor that receives this publisher's messages from another peer gets only a delayed IHave.
+        A small payload is also pushed to the lazy neighbors that support this extension. However, a neighbor
+        that gets this publisher's small payloads from another peer is sent only a delayed IHave.
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -570,8 +570,8 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # ``best`` sent us an IHave, so it considers the link lazy. Unlike iroh-gossip, we therefore send the
-        # Graft even if our side of the link is already eager.
+        # Send the Graft even if we already treat ``best`` as eager (iroh-gossip does not). Its IHave shows
+        # that it still treats us as lazy.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))
@@ -581,7 +581,7 @@ class PlumTree:
 
 
 def _gossip_size(message: Gossip) -> int:
-    """Return an upper bound on the encoded size of ``message``; it is exact near the frame limit."""
+    """Return the encoded size of ``message`` in bytes. For a tiny payload it is a slight overestimate."""
     hops = message.round or 0
     length = len(message.content)
     trailer = TREE_TRAILER_BYTES if message.tree else 0

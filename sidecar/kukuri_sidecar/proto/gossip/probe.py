@@ -22,13 +22,15 @@ from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-PROBE_ROUND = 1  # Hop count in a probe's IHave; any plausible value will do.
-# One in this many partition probes goes to a peer in the passive view. The others go to topic members that
-# are in neither the active nor the passive view.
+PROBE_ROUND = 1  # The hop count in the IHaves that we send to detect partitions. Any plausible value will do.
+# To detect network partitions, we periodically contact a non-neighbor. One time in this many we pick it from
+# the passive view; otherwise we pick a known topic member outside that view.
 KNOWN_EVERY = 4
-# Limit on remembered probes. Few are needed: one is sent every 20 s, and answers come within a second.
+# To detect partitions we send a non-neighbor an IHave every 20 s. Remembering this many recipients is ample,
+# because an answer arrives within a second.
 MAX_PROBED = 16
-SPREAD = 0.5  # Probe intervals have 25 % jitter either way, so that nodes do not all probe at the same time.
+# Intervals vary by 25 % either way, so that nodes do not all check for partitions at the same time.
+SPREAD = 0.5
 
 
 @dataclass(slots=True)
@@ -40,7 +42,7 @@ class _Member:
 
 
 class Probe:
-    """Detects partitions by periodically probing topic members that are not our neighbors."""
+    """Detects network partitions by periodically checking whether a non-neighbor lacks a recent message."""
 
     __slots__ = (
         "_config",
@@ -65,50 +67,55 @@ class Probe:
         self._config = config
         self._rng = rng
         self._counters = counters
-        # Current and former neighbors, which partition probes may target. The stalest comes first.
+        # Current and former neighbors, kept so that we can reach them again after a network partition. The
+        # least recently updated peer comes first.
         self._members: dict[EndpointId, _Member] = {}
-        # Members of the topic that discovery found, oldest first.
+        # Ordered set of the topic members that peer discovery has found, oldest first.
         self._discovered: dict[EndpointId, None] = {}
-        # Recent messages that a probe may announce, as (time seen, id), oldest first. We add at most one per
-        # second.
+        # Recent messages, as (time seen, id), oldest first and at most one per second. We announce them to
+        # non-neighbors to detect partitions.
         self._messages: deque[tuple[float, MessageId]] = deque()
-        # Key: a peer that we probed. Value: the id of the message in the probe. The oldest comes first.
+        # The IHaves that we sent to detect partitions, oldest first. Key: the recipient. Value: the announced
+        # message id.
         self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        # The earliest time at which we store another message id for probes (see ``note_message``).
+        # Do not call ``note_message`` before this time; one message id per second is enough.
         self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
-    # --- tracking the topic's messages and peers for partition probes ------------------------------------
+    # --- remembering messages and peers, to detect network partitions later ------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
-        """Store a message id for later partition probes. Call this only if ``now >= note_at``."""
+        """Remember a message id, which we may later announce to a non-neighbor to detect a partition.
+
+        One id per second is enough, so call this only if ``now >= note_at``.
+        """
         self.note_at = now + 1.0
         self._messages.append((now, message_id))
         while self._messages[0][0] < now - self._config.max_age_s:
             self._messages.popleft()
 
     def remember(self, peer: EndpointId, data: bytes | None, now: float) -> None:
-        """Store a current or former neighbor and its addresses as a target for later partition probes."""
+        """Remember a current or former neighbor and its addresses, to reach it again after a partition."""
         old = self._members.pop(peer, None)
         self._members[peer] = _Member(now, data or (old.data if old else None))
         if len(self._members) > self._config.max_remembered:
             del self._members[next(iter(self._members))]
 
     def learn_data(self, peer: EndpointId, data: bytes) -> None:
-        """Update the addresses of ``peer`` if it is remembered."""
+        """Update the stored addresses of a current or former neighbor. Any other peer is ignored."""
         if (member := self._members.get(peer)) is not None:
             member.data = data
 
     def forget(self, peer: EndpointId) -> None:
-        """Forget ``peer``: it left the topic or is blocked."""
+        """Stop contacting ``peer`` to detect partitions, because it has left the topic or is blocked."""
         self._members.pop(peer, None)
         self._discovered.pop(peer, None)
 
     def discovered(self, peers: Iterable[EndpointId]) -> None:
-        """Store newly discovered topic members as targets for partition probes."""
+        """Remember newly discovered topic members, to test later whether a partition cuts them off."""
         for peer in peers:
             self._discovered.pop(peer, None)
             self._discovered[peer] = None
@@ -116,12 +123,12 @@ class Probe:
                 del self._discovered[next(iter(self._discovered))]
 
     def lonely(self, now: float) -> None:
-        """Schedule a partition probe within one second, because we have lost our last neighbor."""
+        """Try to rejoin the topic within one second, because we have lost our last neighbor."""
         if self._config.enabled:
             self.due = min(self.due, now + 1.0)
 
     def network_changed(self, now: float) -> None:
-        """Schedule a probe within one second, because a network change may have caused a partition."""
+        """Check within one second whether the network change has cut us off from other topic members."""
         if self._config.enabled:
             self._has_network_changed = True
             self.due = min(self.due, now + 1.0)
@@ -131,8 +138,8 @@ class Probe:
     ) -> bool:
         """Handle a Graft; return whether we should send ``sender`` a Join to heal a partition.
 
-        Our probes announce a message that every topic member should have. A peer that requests it is probably
-        in another partition.
+        We periodically announce to a non-neighbor a message that every topic member should already have. If
+        that peer requests the message, it is probably in another partition.
         """
         if message_id is None or self._probed.get(sender) != message_id:
             return False
@@ -148,10 +155,10 @@ class Probe:
             "gossip.probed": (len(self._probed), MAX_PROBED),
         }
 
-    # --- sending partition probes when the timer fires ---------------------------------------------------
+    # --- periodically checking for a network partition ---------------------------------------------------
 
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
-        """Probe one peer for a partition.
+        """Announce a recent message to one non-neighbor, to find out whether a partition separates us.
 
         If we have no neighbors or no message to announce, we may send a rate-limited Join instead.
         """
@@ -204,7 +211,10 @@ class Probe:
         return None
 
     def _pick(self, membership: HyParView) -> EndpointId | None:
-        """Pick a known peer outside the active view, preferably one outside the passive view too."""
+        """Pick a non-neighbor to test for a network partition; return None if there is no candidate.
+
+        Peers outside the passive view are preferred, because HyParView does not normally contact them.
+        """
 
         def is_candidate(peer: EndpointId) -> bool:
             return not membership.needs(peer) and membership.is_eligible(peer)

@@ -7,7 +7,7 @@ from math import inf
 
 from kukuri_sidecar.wire.ids import EndpointId
 
-# If a timer fires this much too late, we assume that our process stalled and do not blame the peer.
+# If a request's timer fires this late, our own process has stalled, so we give the peer more time to answer.
 STALL_S = 0.2
 
 
@@ -37,9 +37,10 @@ class Requests(dict[EndpointId, Request]):
         return min((request.deadline for request in self.values()), default=inf)
 
     def expired(self, now: float) -> list[EndpointId]:
-        """Return the peers whose request has timed out.
+        """Return the peers that have not answered our Neighbor request in time.
 
-        A deadline that passed while our process was stalled is extended instead, once per request.
+        If our own process stalled, the answer may be waiting unread. The request then gets one more timeout
+        period and is not reported yet.
         """
         late = []
         for peer, request in self.items():

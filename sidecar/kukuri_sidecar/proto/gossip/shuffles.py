@@ -27,7 +27,7 @@ class ShuffleBuilder:
         self._active = active
         self._passive = passive
         self._peer_data = peer_data
-        # iroh-gossip refuses to send a body of exactly ``max_message_bytes``.
+        # Subtract one, because iroh-gossip requires a body to be strictly smaller than the limit.
         self._max_body = max_message_bytes - 1
 
     def shuffle(self, me: PeerWithData, target: EndpointId, config: MembershipConfig) -> Shuffle:

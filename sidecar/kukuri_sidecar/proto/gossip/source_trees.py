@@ -1,8 +1,8 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-A publisher's first small message is flooded. If a neighbor sends us a duplicate, it got the message from
-another peer, so we skip it for the tree's later messages. A neighbor that depends on us sends no duplicate
-and stays in the tree. The remaining links reach every peer without any control messages.
+A publisher's first small message is flooded. A neighbor that sends us a duplicate has another upstream peer,
+so we do not forward the publisher's later messages to that neighbor. A neighbor that depends on us sends no
+duplicate and stays in the tree. The remaining links reach every peer without any control messages.
 """
 
 from __future__ import annotations
@@ -12,38 +12,42 @@ from math import inf
 from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-MAX_TREES = 1_024  # Limit on per-publisher trees over all topics; messages of an evicted tree are flooded.
-MESSAGES = 16  # A publisher starts a new tree after this many messages, because neighbors change.
-# A publisher that was idle for this long floods its next message, because its old tree may have broken.
+# Each publisher has its own broadcast tree. We track this many trees over all topics, and flood the messages
+# of any other tree.
+MAX_TREES = 1_024
+# A publisher rebuilds its broadcast tree after this many messages, to adapt to changed neighbors.
+MESSAGES = 16
+# After being idle for this long, a publisher rebuilds its broadcast tree, because links may have broken.
 SILENCE_S = 30.0
-# After a neighbor requests a missing payload, we forward every payload to it for this long. Its usual
-# upstream peer may be dropping payloads.
+# We normally skip a neighbor that gets a publisher's messages from another peer. If the neighbor misses a
+# payload, that peer may be unreliable, so we stop skipping the neighbor for this long.
 DOUBT_S = 60.0
 
 
 class SourceTrees:
-    """Tracks which neighbors we can skip because they get a publisher's messages from another peer.
+    """Tracks which neighbors get a publisher's messages from another peer, so that we need not forward them.
 
-    All topics share one instance, as tree ids are unique.
+    One instance serves all topics, because the id of a publisher's broadcast tree is unique across topics.
     """
 
     __slots__ = ("_doubted", "_served")
 
     def __init__(self) -> None:
-        # Key: the id of a publisher's tree. Value: the neighbors that get its messages from another peer.
+        # Key: the id of one publisher's broadcast tree. Value: the neighbors that we can skip, because
+        # another peer forwards that publisher's messages to them.
         self._served: dict[bytes, set[EndpointId]] = {}
-        # Key: a neighbor that recently missed a payload. Value: the time until which we forward every payload
-        # to it.
+        # Key: a neighbor that recently missed a payload. Value: the time until which we forward all payloads
+        # to that neighbor, even those that it should get from another peer.
         self._doubted: dict[EndpointId, float] = {}
 
     def __len__(self) -> int:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Record that ``sender`` sent us a duplicate, which shows that another peer also forwards to it.
+        """Record a duplicate from ``sender``, which shows that ``sender`` has another upstream peer.
 
-        If the duplicate is the first message of a publisher's tree, we stop forwarding that tree's later
-        messages to ``sender``.
+        Only the flooded message that starts a publisher's broadcast tree counts. We then stop forwarding that
+        tree's messages to ``sender``.
         """
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
@@ -56,23 +60,29 @@ class SourceTrees:
         served.add(sender)
 
     def served(self, message: Gossip) -> set[EndpointId] | None:
-        """Return the neighbors that get this payload from other peers; None when none are known."""
+        """Return the neighbors that get ``message`` from another peer, so that we need not forward it.
+
+        Returns None if we know nothing about the publisher's broadcast tree.
+        """
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Resume forwarding every publisher's messages to ``peer``."""
+        """Stop assuming that ``peer`` gets messages from other peers, so that we forward them all again."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
 
     def doubt(self, peer: EndpointId, now: float) -> None:
-        """Forward every payload to ``peer`` for ``DOUBT_S`` seconds, because it has missed a payload."""
+        """Forward all payloads to ``peer`` for ``DOUBT_S`` seconds, even those that others should send it.
+
+        Call this when ``peer`` has missed a payload.
+        """
         self.forget(peer)
         self._doubted[peer] = now + DOUBT_S
 
 
 class OwnTree:
-    """Assigns a broadcast tree id to each message that we publish in one topic."""
+    """Decides when our own messages in a topic start a new broadcast tree, and assigns the tree's id."""
 
     __slots__ = ("_last_at", "_left", "_tree")
 
@@ -82,7 +92,10 @@ class OwnTree:
         self._last_at = -inf
 
     def next(self, message_id: MessageId, now: float) -> bytes:
-        """Return the tree id for a new message. A tree id is a prefix of the id of its first message."""
+        """Return the id of the broadcast tree that our next message should follow.
+
+        A new tree takes its id from the leading bytes of its first message's id.
+        """
         if not self._left or now >= self._last_at + SILENCE_S:
             self._tree, self._left = bytes(message_id[:TREE_BYTES]), MESSAGES
         self._left -= 1

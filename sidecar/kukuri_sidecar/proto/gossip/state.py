@@ -102,7 +102,8 @@ class GossipCore:
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
         self._past = TopicCounters()  # This is the sum of the counters of all topics that we have left.
-        # Message ids of topics that we left; they are kept until they expire, in case we join again.
+        # The message ids seen in topics that we have left. After a rejoin they tell us which messages peers
+        # would still drop as duplicates.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
         self._policy = PeerPolicy({}, {})
@@ -164,7 +165,7 @@ class GossipCore:
         return () if topic is None else tuple(topic.membership.active)
 
     def is_duplicate(self, topic_id: TopicId, message_id: MessageId, now: float) -> bool:
-        """Return whether members of a joined topic would drop this message because they have seen its id."""
+        """Return whether this message id was seen so recently that peers would drop it as a duplicate."""
         for seen in self._seen_before.get(topic_id, ()):
             if seen.is_recent(message_id, now):
                 return True
@@ -195,7 +196,7 @@ class GossipCore:
         return total
 
     def links(self) -> tuple[int, int]:
-        """Count the eager and the lazy neighbors of all topics."""
+        """Return (number of eager neighbors, number of lazy neighbors), summed over all topics."""
         trees = [topic.tree for topic in self._topics.values()]
         return sum(len(tree.eager) for tree in trees), sum(len(tree.lazy) for tree in trees)
 

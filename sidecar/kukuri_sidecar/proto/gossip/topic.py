@@ -135,7 +135,7 @@ class Topic:
             self.probe.forget(peer)
 
     def resize(self, config: MembershipConfig, now: float, out: list[GossipEffect]) -> None:
-        """Apply the view sizes of ``config``."""
+        """Apply the view sizes of ``config``, evicting or requesting neighbors as needed."""
         start = len(out)
         self.membership.resize(config, now, out)
         self._settle(out, start, now)
@@ -146,7 +146,7 @@ class Topic:
         self.tree.close()
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Run everything that is due by ``now``."""
+        """Run the membership, broadcast and partition detection timers that have expired by ``now``."""
         if now >= self.membership.due:
             start = len(out)
             self.membership.on_deadline(now, out)
@@ -157,7 +157,7 @@ class Topic:
             self.probe.on_deadline(now, self.membership, out)
 
     def _settle(self, out: list[GossipEffect], start: int, now: float) -> None:
-        """Report the neighbor changes in ``out[start:]`` to the broadcast tree and the partition probe."""
+        """Tell PlumTree and the partition detector about the neighbor changes in ``out[start:]``."""
         for effect in out[start:]:
             if isinstance(effect, NeighborUp):
                 self.tree.neighbor_up(effect.peer, now)

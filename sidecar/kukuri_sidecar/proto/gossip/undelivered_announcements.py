@@ -10,19 +10,20 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 # Limit on tracked announcements; beyond it the oldest are dropped without penalizing their senders.
 MAX_UNKEPT = 2_000
-# We track the last delivery time of this many peers, which exceeds the connection limit.
+# Limit on the peers whose last payload delivery we remember. It is higher than the connection limit.
 MAX_BRINGERS = 256
-OWN_DELAY_S = 1.0  # If a timer fires this much too late, we assume that our process stalled.
+# If our timer fires this late, our own process has stalled, so we do not blame peers for missing payloads.
+OWN_DELAY_S = 1.0
 
 
 class UndeliveredAnnouncements:
     """Tracks payloads that a peer announced but did not deliver.
 
-    We blame the peer only if nobody delivers the payload. We also excuse a peer that has sent other payloads
-    since, because it may just be overloaded. An attacker can use that to escape this check, but the other
-    limits still apply.
+    An announcement counts as false if no peer delivers the payload within ``patience_s``. We excuse an
+    announcer that has sent other payloads meanwhile, because it may just be overloaded. An attacker can
+    exploit this exception, but remains subject to the other per-peer limits.
 
-    Call ``judge`` at the time ``due``, which is ``patience_s`` after a payload's first announcement.
+    Call ``judge`` at the time ``due``.
     """
 
     __slots__ = ("_brought_at", "_patience_s", "_promises", "due")
@@ -39,7 +40,7 @@ class UndeliveredAnnouncements:
 
     @property
     def bringers(self) -> int:
-        """Number of peers whose last delivery time is stored."""
+        """Number of peers for which we remember when they last delivered a payload."""
         return len(self._brought_at)
 
     def add(self, peer: EndpointId, message_id: MessageId, heard_at: float) -> None:
@@ -55,7 +56,7 @@ class UndeliveredAnnouncements:
         self._brought_at[peer] = now
 
     def judge(self, seen: Container[bytes], now: float) -> dict[EndpointId, int]:
-        """Check the announcements that have timed out; return the number of false announcements per peer."""
+        """Check the overdue announcements; return how many nonexistent payloads each peer announced."""
         liars: dict[EndpointId, int] = {}
         while now >= self.due:
             heard_at, message_id, peer = self._promises.popleft()

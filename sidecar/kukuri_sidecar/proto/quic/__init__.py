@@ -38,7 +38,7 @@ with left_out(
         "OpenSSL": {"crypto": None},
         "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We write no qlog.
         "certifi": {},
-        # cryptography re-exports its SSH functions, which become None. We never read SSH keys.
+        # cryptography imports its SSH functions eagerly. We never use them, so this stub makes each None.
         "cryptography.hazmat.primitives.serialization.ssh": {"__getattr__": lambda _name: None},
         "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
         "service_identity": {},

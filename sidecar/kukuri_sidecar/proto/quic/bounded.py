@@ -89,7 +89,7 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # The peer's latest ACK delay, measured from the arrival of our oldest unacknowledged packet.
+        # How long the peer delayed its latest ACK, after receiving our oldest unacknowledged packet.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
@@ -298,7 +298,7 @@ class BoundedConnection(QuicConnection):
         return not reading.is_dropped
 
     def ended(self, stream_id: int) -> bool:
-        """Handle RESET_STREAM: return the stream's flow control credit, up to its final size.
+        """Handle RESET_STREAM by releasing the stream's flow control credit, up to its final size.
 
         Do not call ``consume`` for the stream afterwards. Returns False if we had sent STOP_SENDING, because
         the application then needs no reset event.

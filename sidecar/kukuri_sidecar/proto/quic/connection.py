@@ -56,10 +56,10 @@ PING_AT_PURE_ACKS = 64
 # Limit on our unacknowledged ACK-only packets; exceeding it closes the connection. aioquic keeps a record of
 # each packet, and this many records (1.2 MB) can build up in about 10 s.
 MAX_PURE_ACKS = 2_048
-# After ``ping``, the connection is closed if the peer stays silent for this long. The timeout is short so
-# that we can reconnect within 3 s of a network change.
+# After a network change we ping the peer, and close the connection if no reply arrives within this time. The
+# timeout is short so that we can reconnect within 3 s.
 PROOF_S = 1.5
-PROOF_RTTS = 5.0  # On a slow path ``ping`` waits this many round trips, which allows for a retransmission.
+PROOF_RTTS = 5.0  # On a slow path the ping timeout is this many RTTs, to allow for a retransmission.
 # Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
 MAX_REASON_BYTES = 200
 MAX_NOTE_BYTES = 256  # Largest payload of a QUIC DATAGRAM frame that we accept.
@@ -205,7 +205,7 @@ class ConnectionCore:
                 self._table.events.append(Progressed(self))
 
     def on_timer(self, now: float, ping_until: float) -> None:
-        """Handle the timers that expired by ``now``; also send a keep-alive that is due by ``ping_until``."""
+        """Handle expired timers. A keep-alive that would be due by ``ping_until`` is sent early."""
         quic = self._quic
         if self.phase is Phase.HANDSHAKING:
             if now >= self._deadline:
@@ -436,7 +436,7 @@ class ConnectionCore:
 
     @property
     def answer_delay_s(self) -> float:
-        """The peer's latest ACK delay, measured from the arrival of our oldest unacknowledged packet."""
+        """How long the peer delayed its latest ACK, after receiving our oldest unacknowledged packet."""
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
@@ -447,7 +447,7 @@ class ConnectionCore:
         self._quic.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Add a PING to the next packet, because peers that run this program acknowledge PINGs at once."""
+        """Request an immediate ACK by sending a PING, which our implementation acknowledges at once."""
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._touch()
@@ -475,10 +475,10 @@ class ConnectionCore:
         return self._quic.is_waiting_for_ack
 
     def ping(self, now: float) -> None:
-        """Check that the peer still answers after our address changed; close the connection soon if not.
+        """Ping the peer after our address has changed, and close the connection if no reply arrives soon.
 
-        A QUIC server follows us to the new address. A QUIC client ignores packets from that address, so the
-        ping times out.
+        The ping can succeed only if we are the client, because QUIC does not let a server migrate to a new
+        address.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)

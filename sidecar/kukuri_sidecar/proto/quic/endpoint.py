@@ -122,7 +122,7 @@ class EndpointCore:
             dirty[connection] = None
 
     def on_deadline(self, now: float) -> None:
-        """Handle the timers of all connections that have expired by ``now``.
+        """Handle every connection timer that has expired by ``now``.
 
         If any connection needs a keep-alive, other connections send theirs slightly early to save wake-ups.
         """
@@ -304,11 +304,11 @@ class EndpointCore:
         return connection
 
     def _handshake_slot(self, host: str, now: float) -> tuple[bool, ConnectionCore | None]:
-        """Decide whether the IP address ``host`` may start a handshake.
+        """Return (whether the IP address ``host`` may start a handshake, the handshake to evict or None).
 
-        Returns the decision and the unfinished handshake to evict, if any. Eviction stops attackers from
-        filling all slots. The victim must be older than ``handshake_grace_s``, and comes from the address
-        with the most unfinished handshakes.
+        At the limit on unfinished handshakes we evict one, so that attackers cannot occupy every slot. We
+        pick a handshake older than ``handshake_grace_s``, from the IP address with the most unfinished
+        handshakes.
         """
         half_open, limits = self._table.half_open, self._limits
         hosts = [address[0] for address in half_open.values()]

@@ -24,7 +24,10 @@ class LossKind(StrEnum):
 
 
 class ConnectionLost(Struct, frozen=True):
-    """How a connection ended. ``code`` is an application code unless ``is_transport``."""
+    """How a connection ended.
+
+    ``code`` is a QUIC transport error code if ``is_transport`` is true, otherwise an application error code.
+    """
 
     code: int
     reason: str
@@ -60,7 +63,7 @@ class StreamData:
 
 
 class StreamReset(Struct, frozen=True):
-    """The peer sent RESET_STREAM. The stream's flow control credit is released without ``consume``."""
+    """The peer sent RESET_STREAM. Do not call ``consume``: the flow control credit is already released."""
 
     connection: ConnectionCore
     stream_id: int

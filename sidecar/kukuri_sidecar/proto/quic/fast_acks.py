@@ -87,7 +87,10 @@ class FastRecovery(QuicPacketRecovery):
     def on_ack_received(
         self, *, ack_rangeset: RangeSet, ack_delay: float, now: float, space: QuicPacketSpace
     ) -> None:
-        """Process each ACK range in one batch, except for its largest packet, which aioquic handles."""
+        """Process the packets of each ACK range in one batch.
+
+        Each range's highest-numbered packet is left to aioquic, for RTT estimation and loss detection.
+        """
         sent = space.sent_packets
         if len(sent) > 2:
             numbers = list(sent)

@@ -39,7 +39,7 @@ STREAM_WITHOUT_END, ACK = 0x08, 0x02
 IDLE_REFRESH_S = 1.0
 # Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
-# If more than this many packets await our ACK, we use the shorter ACK delay, ``ack_delay_s``.
+# Once more than this many packets await our ACK, we cut the ACK delay from ``lone_ack_s`` to ``ack_delay_s``.
 LONE_PACKETS = 4
 # A datagram of at least this size counts as full (QUIC's minimum MTU is 1,200 bytes). A full datagram
 # suggests that the sender has more data queued.
@@ -70,7 +70,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _nearest(number: int, expected: int, window: int) -> int:
-    """Return the number nearest to ``expected`` that has the same low bits as ``number``."""
+    """Expand a truncated packet number to the value closest to ``expected`` (RFC 9000 appendix A.3)."""
     if number <= expected - window // 2 and number < (1 << 62) - window:
         return number + window
     if number > expected + window // 2 and number >= window:
@@ -114,8 +114,8 @@ class FastReceive(MultipathConnection):
     def acknowledge_late(self) -> None:
         """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
 
-        The delay applies only while a few packets are unacknowledged. It cannot stall a peer that runs our
-        implementation, whose congestion window always has room for more packets.
+        We still acknowledge sooner once several packets await an ACK. A peer running our implementation
+        therefore never stalls: its minimum congestion window holds more packets than that.
         """
         super().acknowledge_late()
         self._full_bytes = inf
@@ -219,8 +219,8 @@ class FastReceive(MultipathConnection):
                 end += 1
                 continue
 
-            # Mark the preceding packets as received before aioquic handles the rest of this packet. Its frame
-            # handlers expect that bookkeeping to be up to date.
+            # aioquic handles the rest of this packet. Its frame handlers expect all earlier packets to be
+            # marked as received, so mark them first.
             if end > begin:
                 self._record(begin, end, last_first, end - begin, now)
             self._follow_spin(number, first)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 NUMBER_BYTES = 2  # Packet numbers are always encoded in two bytes, as aioquic does.
 TAG_BYTES = 16
 FRAME_OVERHEAD_BYTES = 24  # Space needed for the largest STREAM frame header plus at least one byte of data.
-# Size limit of an ACK frame. It usually holds 64 ranges; the oldest ranges are omitted if they do not fit.
+# Size limit of an ACK frame, usually enough for 64 ranges. The oldest ranges are omitted if they do not fit.
 ACK_ROOM_BYTES = 512
 # While our ACKs have gaps, every eighth ACK-only packet carries a PING, as in aioquic. Once the peer
 # acknowledges that packet, we can stop repeating the old ACK ranges.
@@ -47,7 +47,7 @@ def _varint(value: int) -> bytes:
 
 
 class FastConnection(FastReceive):
-    """Connection that adds a fast path for sending 1-RTT packets to the fast path for receiving."""
+    """Connection that bypasses aioquic to send common 1-RTT packets, as its base class does to receive."""
 
     # Caches (keys, packet number space, CRYPTO stream sender) for 1-RTT once the handshake is confirmed.
     _sending: Any = None
@@ -239,7 +239,7 @@ class FastConnection(FastReceive):
             if is_ack_due:
                 is_ack_due = False
                 if len(space.ack_queue) > 1 and self._packet_number % ACK_OF_ACK_EVERY == 0 and not serve:
-                    # Let aioquic send this ACK, because it adds a PING to get the ACK acknowledged.
+                    # Fall back to aioquic, which adds a PING so that the peer acknowledges our ACK.
                     return super().datagrams_to_send(now)
                 frames.append(self._ack(space, now))
                 room -= len(frames[0])

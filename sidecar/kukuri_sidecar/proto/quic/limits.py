@@ -16,9 +16,9 @@ class QuicLimits:
     # Limit on inbound connections from one IP address other than loopback. A public IPv4 /24 or IPv6 /48 may
     # have twice as many.
     max_connections_per_ip: int = 8
-    # Limit on inbound connections via relays, which leaves room for direct connections.
+    # Limit on inbound relayed connections, so that they cannot crowd out direct connections.
     max_relayed: int = 25
-    # Limit on concurrent dials. It leaves headroom, because the node schedules only 8 dials at a time.
+    # Safety limit on concurrent dials. The node's dial scheduler starts only 8 at a time.
     max_dials: int = 16
     # Limit on the addresses that one dial tries, enough for 8 from each of four discovery mechanisms.
     max_candidates: int = 32

@@ -65,7 +65,7 @@ class Migration:
         # Key: an address to probe. Value: the send times of its remaining probes.
         self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
-        # True from our request that the server probe our addresses until probing stops.
+        # True while hole punching is under way, that is, after we asked the server to probe our addresses.
         self._is_invited = False
         self._move: _Move | None = None
         self._avoided: tuple[Address | None, float] = None, -inf
@@ -78,7 +78,7 @@ class Migration:
                 self._listens_until, self.due = now + LISTEN_S, now
 
     def invite(self, own: Sequence[SocketAddr], now: float) -> None:
-        """Ask the server to probe our addresses, which opens its NAT for them."""
+        """Ask the server to probe our addresses (``own``), so that its NAT lets our packets in."""
         self._quic.reach_out(own)
         self._is_invited = True
         self._listens_until = now + LISTEN_S
@@ -113,8 +113,8 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # Reply with exactly one PATH_CHALLENGE of our own, so that spoofed packets are not amplified. We
-            # withhold the PATH_RESPONSE because it would end the server's probing.
+            # Answer the server's challenge with a PATH_CHALLENGE, because a PATH_RESPONSE would stop its hole
+            # punching. Send only one, so that a spoofed packet is not amplified.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 

@@ -54,7 +54,7 @@ class AddressAdded(QuicEvent):
 class MultipathConnection(BoundedConnection):
     """BoundedConnection that offers the multipath and NAT traversal extensions when it dials."""
 
-    # True if the peer runs iroh. We recognise iroh by its offer of NAT traversal and more than one path.
+    # True if the peer runs iroh, which we infer when it offers both NAT traversal and multiple paths.
     is_iroh = False
     # The latest PATH_RESPONSE from an iroh server; ``Migration`` clears it after reading.
     path_response: bytes | None = None
@@ -87,7 +87,7 @@ class MultipathConnection(BoundedConnection):
         return self._space.largest_acked_packet
 
     def untracked_packet(self, frames: bytes, *, is_padded: bool) -> bytes:
-        """Return a datagram with ``frames`` that bypasses congestion control and loss detection."""
+        """Build a datagram that carries ``frames``. Congestion control and loss detection do not track it."""
         builder = QuicPacketBuilder(
             host_cid=self.host_cid,
             peer_cid=self._peer_cid.cid,
@@ -97,7 +97,7 @@ class MultipathConnection(BoundedConnection):
             packet_number=self._packet_number,
         )
         builder.start_packet(QuicPacketType.ONE_RTT, self._cryptos[Epoch.ONE_RTT])
-        # Declare the frames as PADDING, because aioquic pads a packet to full size if it sees PATH_CHALLENGE.
+        # Label the frames as PADDING: aioquic would always expand a PATH_CHALLENGE packet to full size.
         buf = builder.start_frame(QuicFrameType.PADDING)
         buf.push_bytes(frames.ljust(builder.remaining_buffer_space, b"\0") if is_padded else frames)
         (datagram,), _ = builder.flush()

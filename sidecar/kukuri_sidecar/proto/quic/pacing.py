@@ -30,7 +30,7 @@ class Pacer:
 
     def __init__(self, control: QuicCongestionControl, *, max_datagram_size: int) -> None:
         self.max_datagram_size = max_datagram_size
-        # Interval between packets at the current pacing rate, in seconds.
+        # Seconds between packets at the current pacing rate; None until the first RTT sample.
         self.packet_time: float | None = None
         self.bucket_time = self.bucket_max = self._filled_at = 0.0
         self._model = control if isinstance(control, BandwidthModel) else None

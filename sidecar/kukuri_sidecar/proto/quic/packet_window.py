@@ -10,7 +10,7 @@ _ALL = (1 << WINDOW) - 1
 
 
 class PacketWindow:
-    """Replaces aioquic's QuicPacketNumberWindow, with the same interface."""
+    """The set of recently received packet numbers; a drop-in for aioquic's QuicPacketNumberWindow."""
 
     __slots__ = ("_bits", "_newest")
 

@@ -24,7 +24,8 @@ class PathManager:
     def __init__(self, quic: MultipathConnection, dial: DialPaths | None) -> None:
         self._quic = quic
         self.dial = dial
-        self.migration: Migration | None = None  # None until we probe another address of an iroh server.
+        # Handles migration to another address of an iroh server. It is created on first use.
+        self.migration: Migration | None = None
         self.responder: Address | None = None  # The first address that answered the current handshake.
         self._answered_at = inf
         self._nat_pings: list[Address] = []  # As a server, we ping these addresses next to open our NAT.
@@ -43,7 +44,11 @@ class PathManager:
         return self.migration is not None and self.migration.is_listening(now)
 
     def handshake_received(self, address: Address, now: float) -> None:
-        """Record whether the latest datagrams from ``address`` answered or completed our handshake."""
+        """Record the handshake's progress after datagrams from ``address`` have been processed.
+
+        The first address to answer becomes ``responder``. The address that completes the handshake becomes
+        the connection's path.
+        """
         quic, dial = self._quic, self.dial
         if dial is None:
             return
@@ -71,15 +76,15 @@ class PathManager:
         return self.responder is not None and self.dial.drop(self.responder)
 
     def follow(self, address: Address) -> None:
-        """Migrate to ``address`` if it is a path that we are probing.
-
-        Pass the source address of the peer's latest packet.
-        """
+        """Handle a packet from another ``address`` of the peer: migrate there if we are probing that path."""
         if self.dial is not None and self.dial.move(address):
             self._quic.path_changed()
 
     def try_out(self, addresses: Iterable[Address], *, is_mutual: bool) -> None:
-        """Schedule a ping to each of ``addresses``. A server pings only for hole punching (``is_mutual``)."""
+        """Schedule a ping to each of ``addresses``, to find another path to the peer.
+
+        A server cannot migrate, so it pings only to open its NAT during hole punching (``is_mutual``).
+        """
         if self.dial is not None:
             self.dial.try_out(addresses, is_open=is_mutual)
         elif is_mutual:

@@ -14,12 +14,12 @@ BLACK_HOLE_PROBES = 2  # After this many consecutive PTOs we assume that the pat
 
 
 class PathMtu:
-    """Chooses the sizes to probe. The caller sends the probes and reports their results."""
+    """Chooses the datagram sizes for path MTU probes. The caller sends the probes and reports the results."""
 
     __slots__ = ("_is_waiting", "_sizes", "base", "size")
 
     def __init__(self, base: int, largest: int) -> None:
-        """Begin with ``base`` bytes, which every path carries; probe nothing above ``largest``."""
+        """``base`` is a datagram size that every path supports; ``largest`` is the maximum to probe."""
         self.base = self.size = base
         self._sizes = [size for size in PROBE_SIZES if base < size <= largest]
         self._is_waiting = False
@@ -48,5 +48,5 @@ class PathMtu:
 
     @property
     def black_hole_at(self) -> float:
-        """Number of consecutive PTOs after which the MTU falls back to the base size."""
+        """Number of consecutive PTOs after which we fall back to the base MTU; ``inf`` if already there."""
         return BLACK_HOLE_PROBES if self.size > self.base else inf

@@ -74,9 +74,9 @@ class DialPaths:
         return fresh
 
     def move(self, address: Address) -> bool:
-        """Migrate to ``address``, the source of the peer's latest packet; return False if not allowed.
+        """Migrate to ``address``, the source of the peer's latest packet; return whether we migrated.
 
-        The address must be one that we are probing. During hole punching, any new address qualifies too.
+        We migrate only to an address that we are probing or, during hole punching, to any new address.
         """
         is_new = self.is_open and address != self.selected and address not in self.candidates
         if not is_new and address not in self._trials:

@@ -21,7 +21,8 @@ from msgspec import Struct
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.addr import SocketAddr
 
-# Send times of the pings. There are several because a ping may be lost or reach the peer's NAT too early.
+# We ping the peer at these offsets from the start of hole punching. One ping is not enough, because it may be
+# lost or arrive before the peer has opened its NAT.
 PINGS_AT_S = (0.0, 0.1, 0.3)
 ASK_AGAIN_S = 0.5  # We repeat our request for the peer's addresses if no answer arrives within this time.
 MAX_ASKS = 3

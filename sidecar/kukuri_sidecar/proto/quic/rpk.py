@@ -28,7 +28,7 @@ RAW_PUBLIC_KEY = 2  # The TLS certificate type for raw public keys (RFC 7250 sec
 # The DER bytes that precede the 32-byte key in an Ed25519 SubjectPublicKeyInfo (RFC 8410).
 SPKI_PREFIX = bytes.fromhex("302a300506032b6570032100")
 SPKI_BYTES = len(SPKI_PREFIX) + 32
-VERIFY_NONE = 0  # This is the value of ssl.CERT_NONE; this I/O-free layer may not import ``ssl``.
+VERIFY_NONE = 0  # Equals ``ssl.CERT_NONE``. We avoid importing ``ssl``, because this package does no I/O.
 # We advertise the same max_datagram_frame_size as iroh. Our own DATAGRAM frames are small, so connection.py
 # discards received payloads above ``MAX_NOTE_BYTES``.
 MAX_DATAGRAM_FRAME_BYTES = 65_535

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from math import inf
 
-# Interval between batched sends, which our timers round up to 5 ms. With 4 ms, a busy node used one sixth
+# Interval between batched sends; our timers round it up to 5 ms. A 4 ms interval cost a busy node one sixth
 # more CPU time.
 BATCH_INTERVAL_S = 0.0045
 # Batching is worth its delay only if we send on at least this many connections at once.
@@ -26,7 +26,7 @@ class SendBatcher:
         self.at = self._crowded_at = -inf
 
     def sent(self, flights: int, now: float) -> bool:
-        """Record a transmit, and return whether batching starts now.
+        """Record that the endpoint has just sent datagrams; return True if this starts batching.
 
         ``flights`` is the number of connections that sent datagrams.
         """
@@ -39,9 +39,9 @@ class SendBatcher:
         return begins
 
     def go_on(self, now: float) -> bool:
-        """Schedule the next batch, and return whether batching continues.
+        """Schedule the next batched send, and return whether batching continues.
 
-        Batching stops if the batch sent at ``now`` had fewer than ``MIN_BATCHED_CONNECTIONS`` connections.
+        Batching stops if fewer than ``MIN_BATCHED_CONNECTIONS`` connections sent data at ``now``.
         """
         self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
         return self.is_on
