@@ -1,3 +1,6 @@
-"""Serverless peer-to-peer topics as a sidecar process: JSON-RPC over stdio, iroh-gossip over QUIC inside."""
+"""A sidecar process for serverless publish/subscribe.
+
+It talks to the application in JSON-RPC over stdio, and to peers in iroh-gossip over QUIC.
+"""
 
 __version__ = "0.1.0"

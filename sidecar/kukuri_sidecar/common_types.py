@@ -144,7 +144,7 @@ class Params(Struct, forbid_unknown_fields=True):
 
 
 class Result(Struct):
-    """Base of all results: every field is always present."""
+    """Base class of all RPC results. No field is ever omitted from the encoded JSON."""
 
 
 class NoParams(Params):

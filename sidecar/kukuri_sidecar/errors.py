@@ -47,7 +47,10 @@ class DecodeError(ValueError):
         return self.args[2]
 
     def named(self, codec: str) -> DecodeError:
-        """Return a copy of this error with its format name replaced by ``codec``, the enclosing format."""
+        """Return a copy of this error that names ``codec`` as the format that failed to decode.
+
+        A decoder uses this to report an error in a nested format under its own name.
+        """
         return DecodeError(codec, *self.args[1:])
 
 
@@ -229,7 +232,7 @@ class NotDelivered(SidecarError):
     kind, code, retryable = "not_delivered", 1105, True
 
 
-# --- 12xx: network -------------------------------------------------------------------------------------
+# --- Error codes 12xx: network -------------------------------------------------------------------------
 
 
 class TransportError(SidecarError):

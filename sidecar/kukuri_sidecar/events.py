@@ -43,10 +43,10 @@ class Event(Struct, tag_field="type"):
 
 
 Emit = Callable[[Event], None]
-"""Receives each event synchronously, on the event loop's thread; it must not block."""
+"""A callback that receives each event. The callback runs on the event loop and must not block."""
 
 HandOver = Callable[[Event, Callable[[bool], None]], bool]
-"""Emits an event, or returns False if nobody subscribes. The callback later learns if it was written."""
+"""Emits an event; returns False if it has no subscriber. The callback learns if the event reached stdout."""
 
 
 class NodeStatus(Struct):

@@ -26,7 +26,10 @@ def alias(text: str) -> Meta:
 
 
 def by(label: str, text: str) -> Meta:
-    """Return the field metadata for a dict of metrics. Its keys become values of the Prometheus ``label``."""
+    """Return the metadata for a field that holds a dict of metrics.
+
+    In Prometheus output, each dict entry becomes one sample with the label ``<label>="<dict key>"``.
+    """
     return Meta(description=text, extra={"label": label})
 
 

@@ -23,7 +23,8 @@ class ModuleArchive(Protocol):
     """PyInstaller's reader for the Python modules inside the executable."""
 
     toc: dict[str, object]
-    _filename: str  # PyInstaller opens this path again for every import.
+    # The path of the executable. PyInstaller reopens this path for every import.
+    _filename: str
 
 
 def keep_open() -> None:
@@ -38,7 +39,7 @@ def keep_open() -> None:
 
 
 def exit_now(code: int) -> NoReturn:
-    """End the process like ``os._exit``, after deleting the temporary copy if there is one."""
+    """Delete any temporary copy of the program's files, then end the process with ``os._exit``."""
     try:
         _remove_copy()
     finally:
@@ -66,7 +67,7 @@ class OriginalCodeFinder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, _target: object = None, /
     ) -> ModuleSpec | None:
-        """Find a module in our copy of the original program files. None leaves the import to PyInstaller."""
+        """Find a module in our copy of the program's files. Return None to let PyInstaller import it."""
         # No lock is needed: Python holds its global import lock while it calls this method.
         if self.copy is None and any(map(_is_replaced, self._files_of(name))):
             self.copy = self._make_copy()

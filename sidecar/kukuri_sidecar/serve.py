@@ -27,10 +27,11 @@ if TYPE_CHECKING:
 
 EXIT_USAGE = 2
 DESCRIPTION = "Prints one line of JSON with its addresses and serves until stdin closes or a SIGTERM."
-DEFAULT_ORIGIN = "iroh.test."  # RFC 6761 reserves ".test", so this is never a real domain.
+# Default bandwidth limit per relay client. A busy gossip topic needs about 1% of this.
+DEFAULT_ORIGIN = "iroh.test."
 # The default rate limit per relay client is a hundred times what a busy topic needs.
 DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
-# This write limit per IP address is enough for 3,000 endpoints that each publish every five minutes.
+# Default limit on pkarr PUT requests per client IP. It lets 3,000 endpoints publish every five minutes.
 DEFAULT_PUTS_PER_S = 10
 
 

@@ -43,7 +43,7 @@ async def find_key(pow_bits: int) -> SecretKey:
 
 
 async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> Node:
-    """Shut the node down and return a new node with the key ``secret``. The caller must ``run`` it.
+    """Shut ``node`` down and return a new, not yet running node with the key ``secret``.
 
     The new node keeps the topics, per-peer settings, known addresses, configuration and the application's
     discovery backends. Raises HostIdentity if the application supplied the key, and StorageError if the new

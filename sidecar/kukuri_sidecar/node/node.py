@@ -67,8 +67,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        # Insight monitors health. It must start early, or it would miss the moment when a discovery method
-        # (DHT, DNS, ...) first becomes healthy, and emit no event for it.
+        # Start the health monitor (Insight) early. Otherwise the application would get no event when a
+        # discovery method, such as the DHT, first becomes healthy.
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))

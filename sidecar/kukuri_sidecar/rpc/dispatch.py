@@ -50,11 +50,11 @@ _log = logging.getLogger(__name__)
 
 
 class Handler(Protocol):
-    """A callable that implements one RPC method and returns encoded JSON, or an awaitable of it."""
+    """The implementation of one RPC method. It may be synchronous or async, and returns encoded JSON."""
 
     @property
     def early(self) -> bool:
-        """Whether the method works before ``initialize``. Such methods skip the queue and jsonrpcserver."""
+        """Whether the method may be called before ``initialize``. Such calls bypass the request queue."""
         ...
 
     @property
@@ -246,8 +246,8 @@ class Dispatcher:
         request.task = task
 
     def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        # A task that is cancelled before it starts never runs its coroutine. So this done callback sends the
-        # `cancelled` error, rather than the coroutine.
+        # Handle cancellation in this done callback, not in the task's coroutine. The coroutine never runs if
+        # the task is cancelled before it starts.
         if task.cancelled():
             return self._finish(request, Cancelled("request was cancelled"))
         exc = task.exception()
@@ -298,7 +298,7 @@ class Dispatcher:
 
 
 class _Reply(Protocol):
-    """A callback that delivers the encoded response to ``calls``. A ``body`` of None means no response."""
+    """A callback that sends ``body`` as the response to ``calls``. If ``body`` is None, nothing is sent."""
 
     def __call__(self, body: bytes | None, calls: Sequence[Call], /) -> None: ...
 
@@ -309,15 +309,15 @@ def _discard_response(reply: _Reply, _body: bytes | None, calls: Sequence[Call])
 
 
 def _key(call: Call) -> tuple[type, Id] | None:
-    """Return a dict key for the request id (None for null). It includes the type to tell 1 from 1.0."""
+    """Return a dict key for the request id, or None for a null id. Ids 1 and 1.0 get different keys."""
     return None if call.request_id is None else (type(call.request_id), call.request_id)
 
 
 class _Request:
     """A pending JSON-RPC request or notification: it is queued, or running in a task."""
 
-    # The task to cancel if the request is cancelled. Initially this is the dispatcher's own task. Once
-    # jsonrpcserver calls the method, it is jsonrpcserver's task. The two return different types, hence Any.
+    # The task to cancel if the request is cancelled; None while the request is queued. This is first our own
+    # task, then the task in which jsonrpcserver runs the handler. Their result types differ, hence Any.
     task: asyncio.Task[Any] | None = None
     has_begun = False  # True once the method's code has started to run
     is_executing = False
@@ -387,8 +387,8 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
 
     # This returns a jsonrpcserver.Result. It is annotated as Any because the library is imported lazily.
     async def method(call: Call, /, *args: object, **kwargs: object) -> Any:
-        # jsonrpcserver runs this function in a new task. Make that task the target of cancellation. The
-        # method can then catch CancelledError and either finish or fail with `outcome_unknown`.
+        # jsonrpcserver runs this function in a new task. Record that task, so that cancelling the request
+        # raises CancelledError inside the RPC handler. The handler can then decide how to respond.
         request.task = asyncio.current_task()
         request.has_begun = True
         try:

@@ -12,8 +12,8 @@ from struct import Struct
 from typing import NamedTuple
 
 PIECE_BYTES = 1 << 16
-# Each stored event starts with a header of four integers. They are the PastEvent fields `seq`, `counts` and
-# `bytes`, followed by the length of `tail`.
+# Each stored event starts with this header: sequence number, number of events that the entry stands for, size
+# charged against the queue's limit, and length of the JSON that follows.
 _HEAD = Struct("=QQQQ")
 
 

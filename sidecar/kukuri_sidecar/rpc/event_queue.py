@@ -12,8 +12,8 @@ from kukuri_sidecar.rpc.event_history import EventHistory, PastEvent
 from kukuri_sidecar.rpc.handovers import Handovers
 
 MAX_EVENTS = 4096  # maximum number of events per subscription, including sent events kept for replay
-# A subscription keeps separate drop counts for up to this many topics (a node joins at most 64 by default).
-# Any further topics share the count for events without a topic.
+# A subscription counts dropped events separately for up to this many topics (a node joins at most 64 by
+# default). Events of any further topics are counted as if they had no topic.
 MAX_TOPICS = 256
 
 _HEADER = b'{"jsonrpc":"2.0","method":"event","params":{"subscription":%d,"seq":%d,%b'
@@ -75,14 +75,14 @@ class EventQueue:
         self.bytes = 0
         self._wanted = {kind: matches(patterns, kind) for kind in TYPE_NAMES.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
-        # The event queue, oldest first. Key: sequence number. Value: (topic bucket, encoded event). An event
-        # of None is a placeholder for a `lagged` event, which reports dropped events.
+        # The event queue, oldest first. Key: sequence number. Value: (the topic's bucket, encoded event).
+        # None in place of the encoded event marks where to send a notice that events were dropped.
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
         self._replay: deque[PastEvent] = deque()  # events to replay after ``resume``, ahead of new events
-        # A replay may ask for events that are no longer stored. This then holds a `lagged` event with the
-        # number of missing events. It is sent first.
+        # A notice that says how many of the events requested for replay are no longer stored. The notice is
+        # sent before the replay. None if no notice is pending.
         self._gap: PastEvent | None = None
 
     @property
@@ -105,7 +105,7 @@ class EventQueue:
 
     @property
     def can_lose(self) -> bool:
-        """Whether an event can be dropped to make room. Events queued for replay are never dropped."""
+        """Whether the queue holds any droppable event. Only events awaiting replay cannot be dropped."""
         return self.length > len(self._replay)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
@@ -129,13 +129,13 @@ class EventQueue:
             self.told.forget()
 
     def wants(self, kind: str, topic_id: str | None) -> bool:
-        """Return whether an event passes the filter."""
+        """Return whether this subscription's filter accepts the given event type and topic."""
         return self._wanted[kind] and (
             topic_id is None or self._topic_ids is None or topic_id in self._topic_ids
         )
 
     def push(self, topic_id: str | None, tail: bytes) -> None:
-        """Give an event the next sequence number and queue it."""
+        """Queue an event under the next sequence number. ``tail`` is the event's JSON without the header."""
         if topic_id not in self._buckets and len(self._buckets) >= MAX_TOPICS:
             topic_id = None
         bucket = self._buckets.get(topic_id)
@@ -168,7 +168,7 @@ class EventQueue:
         self.bytes -= len(tail or b"") + _HEADER_BYTES
         if bucket.lagged_seq is None:
             bucket.lagged_seq, bucket.lagged_ts_ms = seq, ts_ms
-            # Leave a placeholder in the queue. It is sent as a `lagged` event, which reports the loss.
+            # Leave a placeholder, which ``take`` turns into a notice that events were dropped.
             self._entries[seq] = (bucket, None)
         else:
             del self._entries[seq]
@@ -190,9 +190,8 @@ class EventQueue:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # Take the oldest event. next(iter()) has to skip the dict's deleted slots, but that averages 2 us and
-        # is bounded by the dict's size. Probing consecutive sequence numbers instead would get slower with
-        # every dropped event.
+        # The dict's first key is the oldest event. Finding that key takes about 2 us. Counting up from the
+        # last sequence number would be slower when many events have been dropped.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0

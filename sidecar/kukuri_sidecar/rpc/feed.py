@@ -29,7 +29,8 @@ MERGE_S = 1.0  # minimum interval between two state events about the same node, 
 # State-change events are throttled per peer and per topic. This caps the size of the throttling table. Once
 # the table is full, events about new peers and topics are sent unthrottled.
 MAX_STATES = 4096
-MAX_MISSED_TOPICS = 1024  # we keep drop counts (shown by `topic.list`) for at most this many topics
+# Dropped events are counted per topic, for at most this many topics. `topic.list` reports the counts.
+MAX_MISSED_TOPICS = 1024
 
 _STATE_KEYS: dict[type[events.Event], str] = {
     events.NodeChangedEvent: "",
@@ -131,9 +132,10 @@ class Feed:
             self._push(event, ts_ms)
 
     def hand_over(self, event: events.Event, ts_ms: int, done: Callable[[bool], object]) -> bool:
-        """Queue an event without a topic, and tell ``done`` whether it gets written to stdout.
+        """Queue an event and track its delivery. Return whether any subscription matches the event.
 
-        Return False, and never call ``done``, if no subscription matches the event.
+        If so, ``done(True)`` is called once the event is written to stdout, or ``done(False)`` if the event
+        is dropped. The event must not belong to a topic.
         """
         queues = [one for one in self._subscriptions.values() if one.wants(TYPE_NAMES[type(event)], None)]
         self.handovers.watch([(one.number, one.last_seq + 1) for one in queues], done)
@@ -199,7 +201,7 @@ class Feed:
             self._held += state.event is None
             state.event, state.ts_ms = event, ts_ms
             return True
-        # An older throttled event may be overdue but still unsent. The new event supersedes it.
+        # If an older event with this key is still waiting to be sent, discard it in favour of the new event.
         if state is not None and state.event is not None:
             self._held -= 1
         self._states.pop(key, None)
@@ -259,7 +261,10 @@ class Feed:
 
 
 class _State:
-    """Throttles events about one node, peer or topic: the newest event is held until time ``free_at``."""
+    """Throttles the events about one node, peer or topic.
+
+    No event may be sent before time ``free_at``. Until then, ``event`` holds the newest delayed event.
+    """
 
     __slots__ = ("event", "free_at", "ts_ms")
 

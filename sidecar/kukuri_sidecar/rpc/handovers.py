@@ -1,27 +1,33 @@
-"""Tracks events whose source must learn whether they were written to stdout."""
+"""Tells the producer of an event whether the event was written to stdout or dropped."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-_Copy = tuple[int, int]  # A queued copy of an event is identified by (subscription number, sequence number).
+# Each subscription queues its own copy of an event. A copy's id is (subscription number, sequence number).
+_Copy = tuple[int, int]
 _Done = Callable[[bool], object]
 
 
 class Handovers:
-    """Calls each callback once: with True when a copy is written, with False when all copies are dropped."""
+    """Reports through a callback whether an event reached stdout.
+
+    Several subscriptions may queue the same event. The event's callback runs once: with True when the event
+    is first written, or with False when every subscription has dropped the event.
+    """
 
     def __init__(self) -> None:
-        # Key: a queued copy. Value: all queued copies of the same event, and the event's callback.
+        # Key: (subscription number, sequence number) of a queued event. Value: (the keys of that event in all
+        # subscriptions, the event's callback).
         self._queued: dict[_Copy, tuple[list[_Copy], _Done]] = {}
         self._writing: list[_Done] = []
 
     def watch(self, copies: list[_Copy], done: _Done) -> None:
-        """Start tracking an event, which has one copy in each matching subscription."""
+        """Track an event's delivery. ``copies`` identifies the event in each subscription's queue."""
         self._queued.update(dict.fromkeys(copies, (copies, done)))
 
     def dequeued(self, subscription: int, seq: int) -> None:
-        """Record that an event is part of the next write."""
+        """Record that event ``seq`` has left a subscription's queue and is about to be written to stdout."""
         if watched := self._queued.get((subscription, seq)):
             copies, done = watched
             for copy in copies:
@@ -29,12 +35,12 @@ class Handovers:
             self._writing.append(done)
 
     def written(self) -> None:
-        """Record that all dequeued events have been written."""
+        """Handle a completed write to stdout: call the callback of each written event with True."""
         while self._writing:
             self._writing.pop()(True)
 
     def dropped(self, subscription: int, seq: int) -> None:
-        """Record that a subscription has dropped an event."""
+        """Handle a dropped event. If no other subscription still holds it, call its callback with False."""
         if watched := self._queued.pop((subscription, seq), None):
             copies, done = watched
             copies.remove((subscription, seq))

@@ -19,7 +19,7 @@ from typing import Any
 assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Windows
 
 PARENT_GONE = "parent gone"
-# This kqueue low-water mark exceeds any pipe or socket buffer. macOS clamps it to the buffer size.
+# A huge kqueue low-water mark, so that ordinary input triggers no event. macOS clamps it to the buffer size.
 ANY_PIPE_BYTES = 1 << 30
 PARENT_POLL_MS = 500  # Without a pidfd, we check at this interval whether the parent process is alive.
 
@@ -48,14 +48,14 @@ def watch(
 def _wait_by_poll(stdin_fd: int, parent_pid: int) -> bool:
     """Block until the parent process exits (return True) or stdin is closed (return False)."""
     poll = select.poll()
-    # POLLIN is not requested, so input does not wake this thread; POLLHUP is always reported. Node.js gives
-    # us a socketpair as stdin, whose half-close is reported as POLLRDHUP (Linux only).
+    # Wait only for a hang-up, not for input. A closed pipe raises POLLHUP, which poll always reports. Node.js
+    # passes a socket as stdin, and a half-closed socket raises POLLRDHUP instead (Linux only).
     poll.register(stdin_fd, getattr(select, "POLLRDHUP", 0))
     if parent_pid <= 1:
         poll.poll()
         return False
     parent_fd = None
-    # The portable builds have no pidfd_open, because their Python is built for old kernels.
+    # os.pidfd_open is missing if Python was built for old Linux kernels, as in our portable releases.
     if hasattr(os, "pidfd_open"):
         with suppress(OSError):
             parent_fd = os.pidfd_open(parent_pid)

@@ -41,7 +41,8 @@ def watch(
     def on_console(event: int) -> bool:
         on_end(CONSOLE_EVENTS.get(event, f"console event {event}"))
         if event > LAST_KEY_EVENT:
-            time.sleep(60)  # Returning would make Windows kill the process before it has shut down.
+            # Windows kills the process when this handler returns, so block here until shutdown is done.
+            time.sleep(60)
         return True
 
     def wait_for_parent() -> None:

@@ -140,7 +140,7 @@ class StderrWriter:
             try:
                 view = view[os.write(self._fd, view) :]
             except BlockingIOError:
-                # With 2>&1, stderr shares stdout's non-blocking pipe, so wait until the pipe is writable.
+                # stderr is non-blocking if it shares stdout's pipe (2>&1). Wait until the pipe has room.
                 if sys.platform == "win32":
                     raise
                 poll = select.poll()

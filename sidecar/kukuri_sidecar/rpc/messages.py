@@ -70,8 +70,8 @@ def id_of(message: object) -> Id:
 
 def recover_ids(frame: Frame) -> Id | list[Id]:
     """Recover the request id from a malformed frame. Return a list for a batch, or None on failure."""
-    # Unlike msgspec, the json module accepts lone surrogates and NaN. It is imported here to keep
-    # start-up fast.
+    # Retry with the json module, which accepts lone surrogates and NaN where msgspec does not. The import is
+    # local to keep start-up fast.
     import json
 
     if isinstance(frame, FramingFault):

@@ -40,7 +40,7 @@ class Method:
         self.errors = errors
         self.early = early
         self.params: type[Struct] = after_call[0].annotation if after_call else NoParams
-        # This is a Struct type, or Raw if the handler returns JSON that is already encoded.
+        # The handler's result type: a Struct, or Raw for pre-encoded JSON. Either may be inside Awaitable.
         result: Any = signature.return_annotation
         is_awaitable = get_origin(result) is Awaitable
         self.result = get_args(result)[0] if is_awaitable else result

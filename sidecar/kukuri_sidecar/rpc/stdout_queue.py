@@ -14,7 +14,10 @@ MAX_ANSWER_BYTES = 8 << 20  # reading from stdin pauses while this many bytes of
 
 
 class StdoutQueue:
-    """Merges responses and events for stdout. ``wrap`` adds the framing; ``wake`` signals new output."""
+    """Merges JSON-RPC responses and events into one stream for stdout.
+
+    ``wrap`` turns a message into a frame. ``wake`` is called when a response has been queued.
+    """
 
     def __init__(self, feed: Feed, wrap: Callable[[bytes], bytes], wake: Callable[[], None]) -> None:
         self._feed = feed

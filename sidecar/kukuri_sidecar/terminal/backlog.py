@@ -30,7 +30,7 @@ class Backlog:
         self._is_ending = False
 
     def on_late_message(self) -> None:
-        """Record that the history contains a message that has not been printed."""
+        """Signal that a peer has sent us a message that we had missed, so that the message gets printed."""
         with self._changed:
             self._late_messages += 1
             self._changed.notify()

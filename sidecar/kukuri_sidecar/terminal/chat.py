@@ -41,8 +41,8 @@ class Chat:
 
             self.editor = LineEditor()
         self._screen = console()
-        # Remember more ids than the history holds messages. The history evicts by message age, but this deque
-        # evicts by arrival order, so equal sizes could make us print a message twice.
+        # Ids of the messages already printed, kept to avoid printing duplicates. The deque is larger than the
+        # stored chat history, because the two evict messages in different orders.
         self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
         self._printing = threading.Lock()
         # This lock blocks history reads until a publish call has returned its message id. Otherwise we could
@@ -149,8 +149,8 @@ def run(arguments: argparse.Namespace) -> int:
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
-        # History is opt-in, because it requires signed messages. A topic in "signed" mode rejects messages
-        # from peers that chat without --history.
+        # History is opt-in, because it needs the topic mode "signed". That mode rejects the unsigned messages
+        # of peers that run `chat` without --history.
         options = {"mode": "signed", "history": HISTORY} if arguments.history else {}
         topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
             "topic_id"

@@ -16,7 +16,7 @@ from kukuri_sidecar.terminal.decoding import UnusableInput
 def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
     """Return the configuration layers. Raises UnusableInput for an unreadable file or a misspelt key."""
     try:
-        # The child process reads the file again, which a pipe does not allow.
+        # Reject a pipe: it can be read only once, and the sidecar child process must read the file too.
         bundle = None if arguments.config is None else read_bundle(arguments.config, allow_pipe=False)
         sources = load(bundle, Path(arguments.data_dir) if arguments.data_dir else None)
     except OSError as exc:

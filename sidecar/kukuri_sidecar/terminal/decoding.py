@@ -30,19 +30,20 @@ class UnusableInput(Exception):
 
 
 def legacy_encoding() -> str | None:
-    """Return the system's encoding, or None if it is UTF-8, ASCII or unknown to Python.
+    """Return the locale's encoding, or None if that encoding is UTF-8, ASCII or unknown to Python.
 
-    The standard streams do not reveal it, because the frozen program runs in Python's UTF-8 mode.
+    We cannot use ``sys.stdin.encoding``, because the PyInstaller build always runs in Python's UTF-8 mode.
     """
     name = locale.getencoding()
     if sys.platform == "win32":
         import ctypes
 
-        # ``echo`` writes to pipes in the console's code page. The call returns 0 if there is no console.
+        # Prefer the console's code page, because ``echo`` uses that encoding for piped text.
+        # GetConsoleOutputCP returns 0 if there is no console.
         if (page := ctypes.windll.kernel32.GetConsoleOutputCP()) not in (0, CP_UTF8):
             name = f"cp{page}"
     try:
-        # Python 3.11 does not know glibc's name for CP932.
+        # glibc calls the CP932 encoding "WINDOWS-31J", an alias that Python 3.11 does not know.
         name = codecs.lookup("cp932" if name == "WINDOWS-31J" else name).name
     except LookupError:
         return None
@@ -50,9 +51,9 @@ def legacy_encoding() -> str | None:
 
 
 def decode_text(text: str, label: str) -> str:
-    """Return ``text``, decoded again with the locale's encoding if its bytes were not valid UTF-8.
+    """Return ``text`` unchanged if it was valid UTF-8; otherwise re-decode it in the locale's encoding.
 
-    Raises UnusableInput if that fails too. ``label`` names the input in the error message.
+    Raises UnusableInput if neither encoding fits. ``label`` names the input in the error message.
     """
     if not UNDECODED.search(text):
         return text
@@ -65,9 +66,10 @@ def decode_text(text: str, label: str) -> str:
 
 
 def split_lines(chunks: Iterable[bytes]) -> Iterator[str]:
-    """Yield each line as soon as it is complete, without its ending. Pass the lines to ``decode_text``.
+    """Split a byte stream into lines, and yield each line without its line ending.
 
-    Raises UnusableInput if the rest of the stream cannot be decoded.
+    Invalid UTF-8 bytes become lone surrogates, so that ``decode_text`` can try another encoding. Any other
+    undecodable input raises UnusableInput.
     """
     chunks, head = iter(chunks), b""
     while any(bom.startswith(head) for bom in BOMS) and (chunk := next(chunks, b"")):

@@ -53,7 +53,8 @@ class LineEditor:
             finally:
                 with self._lock:
                     self._loop = None
-                    runner.run(asyncio.sleep(0))  # This prints the output that is still queued.
+                    # Run the event loop once more, so that pending print callbacks are executed.
+                    runner.run(asyncio.sleep(0))
 
     def print_above(self, write: Callable[[], None]) -> None:
         """Erase the typed text, call ``write``, and draw the text again. Any thread may call this."""

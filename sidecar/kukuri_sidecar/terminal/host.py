@@ -15,7 +15,7 @@ from typing import Any
 
 Json = dict[str, Any]  # a JSON object, whose values can be any JSON
 OnEvent = Callable[[Json], None]
-REQUEST_TIMEOUT_S = 60.0  # timeout of one request
+REQUEST_TIMEOUT_S = 60.0
 EXIT_TIMEOUT_S = 5.0  # how long to wait before killing the sidecar, which normally exits within 1.5 s
 STDERR_LINES = 40  # We keep this many of the last lines that the sidecar wrote to stderr.
 
@@ -114,7 +114,8 @@ class Host:
             message = json.loads(line)
             if message.get("method") == "event":
                 if self._on_event:
-                    # Responses must still be read after our own stdout is closed, as by `| head`.
+                    # The callback may print to a closed pipe (`| head`). Ignore that error, because this
+                    # thread must keep reading responses.
                     with suppress(BrokenPipeError):
                         self._on_event(message["params"])
             elif message["id"] is None:  # The sidecar could not parse a request, so the error has no id.

@@ -8,7 +8,8 @@ from collections.abc import Callable
 
 from kukuri_sidecar.terminal.host import Json
 
-DELIVERY_S = 30.0  # how long to wait for delivery before exiting; equals the default of queue_ttl_ms
+# On exit, wait this long for our messages to be delivered. By default, queued messages expire after 30 s.
+DELIVERY_S = 30.0
 NOBODY = (
     f"nobody else came within {DELIVERY_S:.0f} s; compare the topic id with your friend's, "
     "add --peer, or run `kukuri-sidecar doctor`"
@@ -34,7 +35,7 @@ class ChatOutbox:
         self._is_ending = False
 
     def on_event(self, event: Json) -> None:
-        """Record a new neighbour or the outcome of a delivery."""
+        """Track sidecar events that report a new gossip neighbour or a message's delivery result."""
         with self._changed:
             if event["type"] == "topic.neighbor_up":
                 self._has_met = True
@@ -51,7 +52,7 @@ class ChatOutbox:
             self._sent.add(message_id)
 
     def on_refused(self, error: Exception) -> None:
-        """Report input that could not be sent."""
+        """Warn the user that an input line could not be sent, and record the failure."""
         self.has_loss = True
         self._warn(f"not sent: {error}")
 

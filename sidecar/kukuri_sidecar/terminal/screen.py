@@ -29,8 +29,8 @@ MARKS = {
     "idle": ("dim", "·"),
     "disabled": ("dim", "·"),
 }
-# These are control characters, line and paragraph separators, direction controls, and lone surrogates.
-# ``str.isprintable`` would also reject joiners, flag tags, and emoji newer than Python's Unicode tables.
+# Matches characters that are unsafe to print: control characters, line separators, bidi controls and lone
+# surrogates. We avoid ``str.isprintable``, because it also rejects some valid emoji.
 UNSAFE = re.compile(
     r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 )

@@ -15,7 +15,7 @@ from kukuri_sidecar.wire.topic_names import tidy_name
 
 
 def read_text_arguments(arguments: argparse.Namespace) -> None:
-    """Decode the arguments that hold text and tidy the topic names, in place. Raises UnusableInput."""
+    """Fix the encoding of text arguments and normalize topic names, in place. Raises UnusableInput."""
     if "name" in arguments:
         arguments.name = decode_text(arguments.name, "--name")
     if "id" in arguments:

@@ -40,7 +40,7 @@ def is_interactive() -> bool:
 
 
 def stdin_lines() -> Iterator[str]:
-    """Yield the lines of stdin as ``split_lines`` does. A closed stdin has no lines."""
+    """Yield each line of stdin without its line ending. Yield nothing if stdin is closed."""
     if sys.stdin and isinstance(buffer := sys.stdin.buffer, BufferedIOBase):
         yield from split_lines(iter(lambda: buffer.read1(CHUNK_BYTES), b""))
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 CONFIG_FILE = "config.json"
-# The other profile files have the same size limit. The largest valid configuration takes about 300 KB.
+# Size limit of a configuration file, the same as for our other files. A valid one needs about 300 KB at most.
 MAX_CONFIG_BYTES = 8 << 20
 
 
@@ -21,7 +21,7 @@ class ConfigFile(NamedTuple):
 
 
 def read_bundle(path: str, *, allow_pipe: bool) -> ConfigFile:
-    """Read the file named by ``--config``. Raises OSError, whose ``strerror`` is a complete message."""
+    """Read the ``--config`` file. Raises OSError with a ``strerror`` that is ready to show to the user."""
     try:
         # Shells do not expand the tilde in --config=~/app.json.
         data = _read(os.path.expanduser(path), allow_pipe=allow_pipe)

@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfi
 from kukuri_sidecar.wire.addr import SocketAddr
 
 DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
-# Size of a QUIC stream's send buffer. It fits a peer's full gossip queue plus two maximum-size messages.
+# Size of a QUIC stream's send buffer: enough for a peer's full gossip queue plus two maximum-size messages.
 MAX_STREAM_BACKLOG_BYTES = 3 << 20
 # A peer may open at least this many unidirectional streams, however low the topic limit is.
 MIN_STREAMS = 128
@@ -54,7 +54,7 @@ def dht_config(config: Config) -> DhtCoreConfig:
 
 
 def uses_dht(config: Config) -> bool:
-    """Return whether to use the DHT. Relay-only mode disables it, because it would reveal our IP address."""
+    """Return whether to use the DHT. Relay-only mode must not, as DHT traffic reveals our IP address."""
     return config.enable_dht and config.relay.mode != "only"
 
 

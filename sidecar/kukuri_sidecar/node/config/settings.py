@@ -49,8 +49,7 @@ class Settings:
     def propose(self, patch: Layer, *, persist: bool) -> ConfigChange:
         """Return what ``patch`` would change, without applying it. Raises InvalidConfig or EnvLocked.
 
-        With ``persist``, the patch also applies to the user layer, which mirrors the profile's configuration
-        file.
+        If ``persist`` is true, the result also includes the changes to the profile's configuration file.
         """
         changes = changes_of(patch)
         host = with_changes(self._layers["host"], changes)

@@ -19,18 +19,20 @@ from kukuri_sidecar.node.config.layers import Effective, drop_unknown, put, reso
 from kukuri_sidecar.node.storage.profile import with_retries
 
 ENV_PREFIX = "KUKURI_SIDECAR_"
-MAX_VALUE_CHARS = 400  # An error shows this much of a variable's value, which is enough for a ticket.
+# Error messages truncate an environment variable's value to this length. A typical iroh ticket still fits.
+MAX_VALUE_CHARS = 400
 
 
 class ConfigSource(Struct):
-    """The values of one configuration layer, with their locations and warnings about unknown keys."""
+    """The values from one configuration source, such as a file, plus warnings about unknown keys."""
 
     values: dict[str, object] = {}
-    # Key: a dotted field name. Value: the file position or the variable that sets the field.
+    # Where each field was set, for error messages. Key: a field name such as "net.bind_v4". Value: a file
+    # position or an environment variable.
     locations: dict[str, str] = {}
-    # This holds a warning for each unknown key that does not look like a misspelt configuration field.
+    # Warnings about ignored keys, which are unknown and resemble no configuration field.
     ignored: list[str] = []
-    # Key: a message about a misspelt name. Value: a sentence that says whether the setting takes effect.
+    # Warnings about misspelt keys. Key: the warning text. Value: the outcome, such as "It is ignored."
     misspelt: dict[str, str] = {}
 
     @property
@@ -52,8 +54,8 @@ class ConfigSource(Struct):
         if change and has_valid_group and field not in self.locations:
             put(self.values, field, change[field])
             self.locations[field] = message
-            # Never print the user's value, because it may contain a password. Print only a value that we
-            # chose in its place.
+            # The warning must not show the user's value, which may contain a password. If we substituted a
+            # different value, the substitute is safe to show.
             used = "its value" if change[field] == value else msgspec.json.encode(change[field]).decode()
             self.misspelt[message] = f"To be safe, {field} is set to {used}."
 
@@ -61,7 +63,8 @@ class ConfigSource(Struct):
 def load(bundle: ConfigFile | None, folder: Path | None) -> dict[str, ConfigSource]:
     """Load the configuration layers, lowest priority first. Raises InvalidConfig or StorageError.
 
-    ``folder`` is the profile folder, if any. The "host" layer is left empty for the application's own values.
+    ``bundle`` is the --config file and ``folder`` is the profile folder; either may be absent. The "host"
+    layer is returned empty, for the caller to fill with the values that the application passed.
     """
     return {
         "bundle": from_file(bundle, "--config") if bundle else ConfigSource(),
@@ -124,11 +127,14 @@ def from_file(file: ConfigFile, error_field: str) -> ConfigSource:
 
 
 def from_environment(environ: Mapping[str, str]) -> ConfigSource:
-    """Read the ``KUKURI_SIDECAR_*`` variables. ``KUKURI_SIDECAR_BIN`` is skipped: only clients use it."""
+    """Read configuration values from the ``KUKURI_SIDECAR_*`` environment variables.
+
+    ``KUKURI_SIDECAR_BIN`` is ignored, because it only tells client libraries where this program is.
+    """
     source = ConfigSource()
     fields = {variable_of(field): field for field in leaves()}
     unknown = {}
-    # Sorting puts upper case first, so the documented spelling wins if a variable is set twice.
+    # Two variable names may differ only in case. Sorting lets the upper-case name take precedence.
     for variable, text in sorted(environ.items()):
         name = variable.strip().upper()
         if (field := fields.get(name)) and field not in source.locations:

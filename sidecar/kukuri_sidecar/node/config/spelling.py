@@ -9,10 +9,11 @@ from unicodedata import normalize
 
 from kukuri_sidecar.node.config.field_types import leaves
 
-# At this similarity ratio, "enable_dth" matches "enable_dht", but "enable_tls" does not match "enable_dns".
+# An unknown key counts as a typo of a field name if their difflib similarity reaches this value. For example,
+# "enable_dth" matches "enable_dht", but "enable_tls" does not match "enable_dns".
 _CUTOFF = 0.8
-# Key: a feature name that may appear in a mistaken key, such as "dht" in "use_dht". Value: the configuration
-# field that controls the feature.
+# Recognizes wrong configuration keys that mention a feature, such as "use_dht". Key: the feature's name.
+# Value: the configuration field that really controls the feature.
 _FEATURES = {
     "dht": "enable_dht",
     "dns": "enable_dns",

@@ -30,7 +30,7 @@ _CAUSE_BY_TEXT = {
     r"\\rtf": "this is rich text; save the file as plain text",
     "\0": "a zero byte; the file may mix UTF-8 and UTF-16, so save it as UTF-8",
 }
-# Key: the start of a message of the json module. Value: the cause to report.
+# Key: the prefix of a JSONDecodeError message. Value: the explanation to show to the user.
 _CAUSE_BY_MESSAGE = {
     "Expecting ','": "a comma or closing bracket is missing before this",
     "Expecting ':'": "a colon is missing after the key",
@@ -76,7 +76,7 @@ def _decode(data: bytes) -> str:
 
 
 def _normalize(text: str) -> str:
-    # The Windows command `copy` may end a text file with Ctrl-Z.
+    # Normalize line endings. Strip the BOM, and the trailing Ctrl-Z that Windows' `copy` command may add.
     return re.sub(r"\r\r?\n|\r", "\n", text.lstrip("\ufeff").removesuffix("\x1a"))
 
 
@@ -106,7 +106,10 @@ def _mistake_offset(text: str, offset: int) -> int:
 
 
 def _cause(rest: str, message: str) -> str:
-    """Explain the syntax error at the start of ``rest``; ``message`` comes from the json module."""
+    """Explain a JSON syntax error to the user.
+
+    ``rest`` is the text from the error position onwards. ``message`` is the JSON parser's error message.
+    """
     for pattern, cause in _CAUSE_BY_TEXT.items():
         if re.match(pattern, rest):
             return cause

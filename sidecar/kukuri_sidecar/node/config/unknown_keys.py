@@ -25,8 +25,8 @@ _OFF: dict[str, object] = {
     "rendezvous.schemes": [],
     "relay.mode": "disabled",
 }
-# These fields limit where traffic goes. A misspelt key for one of them takes effect only if its value is
-# valid, because there is no safe value to fall back on.
+# These configuration fields restrict where traffic goes. If the user misspells one of their names, we still
+# apply the value. An invalid value is ignored, because these fields have no safe fallback.
 _ROUTES = ("net.bind_v4", "net.bind_v6", "net.proxy_url", "dns.servers", "local.interfaces")
 
 
@@ -43,9 +43,10 @@ def guesses(key: str, value: object) -> Iterator[tuple[str, object, str, bool]]:
 
 
 def restriction(field: str, value: object, *, is_negated: bool) -> Layer:
-    """Return the configuration change to apply for a misspelling of ``field``.
+    """Return the configuration change to apply when the user has misspelt the name ``field``.
 
-    The result is empty unless the value disables a feature or restricts network access.
+    The result is empty unless ``value`` disables a feature or restricts network access. ``is_negated`` means
+    that the user's spelling inverts the meaning, as in ``disable_dht`` for ``enable_dht``.
     """
     default = value_of(Config(), field)
     switch = BOOLEANS.get(str(value).strip().lower())

@@ -25,7 +25,8 @@ def parse_value(field: str, text: str) -> object:
         return []
     if text.startswith("[") and text.endswith("]"):
         text = text[1:-1]
-    # PowerShell joins an array with spaces, but interface names and pasted tickets may contain spaces.
+    # Split at spaces too, because PowerShell joins array items with spaces. The two fields below are exempt,
+    # because their items may contain spaces.
     separator = r"[,;]" if field in ("local.interfaces", "bootstrap_peers") else r"[,;\s]"
     items = map(_unquote, re.split(separator, text))
     return [_scalar(item, get_args(annotation)[0]) for item in items if item]
@@ -43,7 +44,7 @@ def _unquote(text: str) -> str:
     """Remove outer white space and quotes, which cmd.exe and env files leave in a value."""
     text = text.strip()
     is_quoted = len(text) > 1 and text[0] + text[-1] in _QUOTE_PAIRS
-    # The first and the last quote of "a","b" are not a pair.
+    # A list such as "a","b" also starts and ends with a quote, but those quotes must not be stripped.
     is_list = is_quoted and text[0] in text[1:-1] and text[1] + text[-2] != "[]"
     return text[1:-1].strip() if is_quoted and not is_list else text
 

@@ -28,8 +28,8 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-# Tolerated clock skew between us and a server. It is below the 90 s lifetime of a signed message, and well
-# above the 1 s resolution of the HTTP Date header.
+# Tolerated clock skew between us and a server. The limit must be below 90 s, the age at which signed gossip
+# messages expire. It must also be well above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
 # Tolerated clock skew between peers. A peer rejects signed messages dated further than this in the future.
 MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
@@ -235,7 +235,7 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     for cause, reason in ((udp_egress, "no UDP"), (relay_each, "no relay")):
         if _is_failing(cause(found)):
             return _skipped(reason)
-    # These dial errors are ignored here because other checks report them (`limits` reports LimitReached).
+    # Ignore dials that failed with LimitReached, because the `limits` check reports those failures.
     known = {LimitReached.kind}
     # If macOS denies local network access, dials fail with Offline. Ignore those errors, because the
     # `local.multicast` check reports their cause.

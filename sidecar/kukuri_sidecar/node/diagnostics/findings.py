@@ -105,8 +105,8 @@ class Snapshot:
     inbound: int
     dht_requests_served: int
     dht_good_nodes: int
-    # Key: True for IPv6, False for IPv4. Value: our external port as seen by DHT nodes, or None if they
-    # disagree.
+    # Our external port for each address family (the key is True for IPv6), as reported by DHT nodes. The port
+    # is None if the reports disagree.
     public: Mapping[bool, int | None]
     has_public_address: bool  # True if one of this machine's interfaces has a public IP address.
     interfaces: int
@@ -120,7 +120,8 @@ class Snapshot:
     # How many seconds our clock is ahead of each connected peer's. Peers that sent no time are omitted.
     ahead_of_peers_s: tuple[float, ...] = ()
     copy_reports: int = 0  # Number of peers that recently reported a second process with our endpoint id.
-    copied_peers: int = 0  # Number of peer ids that we recently saw two processes use at once.
+    # Number of remote endpoint ids that were recently in use by two processes at the same time.
+    copied_peers: int = 0
 
 
 @dataclass(slots=True)

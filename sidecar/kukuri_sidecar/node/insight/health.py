@@ -1,7 +1,7 @@
 """Derives the node's health from the services' counters, without I/O or a clock.
 
-To prevent flapping, a change for the worse is reported only after it has lasted ``SETTLE_S``; an improvement
-is reported at once. ``since`` is when a state began, not when it was first reported.
+To prevent flapping, a change for the worse is reported only after it has lasted ``SETTLE_S``. An improvement
+is reported at once. The reported start time of a state is not affected by this delay.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Shown:
 
     verdict: HealthVerdict
     since: float
-    # A deterioration that is not reported yet, as (new state, start time). It must last SETTLE_S first.
+    # A worse state that is being debounced for SETTLE_S, as (state, start time). None if there is none.
     worse: tuple[State, float] | None = None
 
 

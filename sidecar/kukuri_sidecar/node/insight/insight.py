@@ -91,7 +91,10 @@ class NodeView(Protocol):
 
 
 class Insight(Service):
-    """Computes the node's metrics and health. The ``host`` callback supplies JSON-RPC statistics."""
+    """Computes the node's metrics and health from the counters of all services.
+
+    The JSON-RPC server sets the attribute ``host`` to a function that returns the server's own statistics.
+    """
 
     def __init__(self, services: NodeView) -> None:
         self.host: Callable[[], RpcStatus] = RpcStatus

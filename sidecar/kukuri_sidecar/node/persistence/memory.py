@@ -33,7 +33,8 @@ RECORDS_FILE = "records.json"
 MAX_TOPICS = 1024
 # At most this many peers are saved. Keep the documentation of the setting `persist_peers` in sync.
 MAX_PEERS = 1024
-# Maximum number of address record timestamps to save. It matches the limit in node.discovery.freshness.
+# We save the timestamp of each peer's newest signed address record, for at most this many peers. The
+# in-memory table in node.discovery.freshness has the same limit.
 MAX_RECORDS = 1_000
 MAX_PEER_AGE_MS = 30 * 24 * 3600 * 1000
 MS_PER_S = 1000
@@ -195,7 +196,7 @@ class Memory(StateFiles):
     def peers(self, now_ms: int) -> list[RememberedPeer]:
         """Return the saved peers that were seen within the last 30 days."""
         file = self.load(PEERS_FILE, _PeersFile)
-        # Timestamps in the future are accepted, so that a clock that is behind does not discard all peers.
+        # Keep peers whose ``seen_ms`` is in the future. Otherwise, setting the clock back would lose them.
         peers = [peer for peer in file.peers if now_ms - peer.seen_ms < MAX_PEER_AGE_MS] if file else []
         return peers[-MAX_PEERS:]
 

@@ -90,7 +90,7 @@ class Autosave(Service):
         await self.dht_memory.save(self._dht.saved)
 
     def configure(self, config: Config) -> None:
-        """Switch the saving of peers and of the DHT table on or off."""
+        """Apply the options that control whether known peers and the DHT routing table are saved."""
         self.keeper.is_on = config.persist_peers
         self.dht_memory.is_on = config.dht.persist_table
         self.dht_memory.moved(config.dht.bootstrap_nodes)

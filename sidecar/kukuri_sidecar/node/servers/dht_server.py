@@ -50,15 +50,15 @@ LOCAL = DhtCoreConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    # Allow large responses to unverified addresses. We cannot verify read-only nodes of the Rust DHT
-    # implementation, and address spoofing is no threat on a local network.
+    # Relax the anti-amplification limit, since address spoofing is no threat on a local network. Read-only
+    # nodes of the Rust DHT implementation need this, because we cannot validate their addresses.
     amplification=20.0,
 )
 
 
 @dataclass(frozen=True, slots=True)
 class DhtServerOptions:
-    """Options of the ``serve dht`` command. With ``nodes`` > 1, it runs a whole test network.
+    """Options of the ``serve dht`` command. If ``nodes`` > 1, the command runs a whole test network.
 
     ``dead`` is the fraction of nodes that stop answering once the network has formed; ``delay_s`` delays
     every datagram that we send.
@@ -92,7 +92,7 @@ def check_options(
 
 
 class DhtServer:
-    """Runs one or more DHT nodes. Once all have joined, ``run`` reports addresses to bootstrap from."""
+    """Runs one or more DHT nodes. ``run`` reports their bootstrap addresses once the network has formed."""
 
     def __init__(self, options: DhtServerOptions, rng: Rng) -> None:
         self._options = options
@@ -209,7 +209,7 @@ class _HostedNode:
             task_status.started()
 
     async def join(self, contacts: int, slots: anyio.CapacityLimiter) -> None:
-        """Wait until enough DHT nodes (``contacts``) have responded, then let the next node join."""
+        """Wait until this node knows at least ``contacts`` good DHT nodes, then release its limiter slot."""
         assert self._dht is not None  # noqa: S101 - run() sets _dht before join() is called
         while sum(status.nodes_good for status in self._dht.status().values()) < contacts:
             self._heard = anyio.Event()

@@ -1,4 +1,4 @@
-"""Persistent state: the profile and its lock, our secret key, and what earlier runs learnt of peers.
+"""The profile folder, which stores our secret key and the state that survives a restart.
 
-Files keep the fields that newer versions wrote (``unknown_fields``), and every write replaces a whole file.
+JSON files are always replaced whole. A rewrite preserves any fields that a newer release added.
 """

@@ -17,8 +17,11 @@ class Entry(msgspec.Struct, frozen=True):
     """Base class of the list entries in a state file."""
 
     def key(self) -> Hashable:
-        """Return the key used to detect duplicates in the list. Overrides may raise DecodeError."""
-        return getattr(self, self.__struct_fields__[0])  # type: ignore[no-any-return] # it is a hex id
+        """Return the id by which duplicate entries are detected. By default, this is the first field.
+
+        A subclass may raise DecodeError here to reject an invalid entry.
+        """
+        return getattr(self, self.__struct_fields__[0])  # type: ignore[no-any-return]
 
 
 if TYPE_CHECKING:

@@ -75,7 +75,8 @@ class KeySearch:
     """
 
     def __init__(self, pow_bits: int) -> None:
-        self.is_over = False  # set this to end the search
+        # Another thread sets this to True to make ``run`` return early.
+        self.is_over = False
         self._bits = pow_bits
 
     def run(self) -> SecretKey:

@@ -14,7 +14,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 # In release 0.1.0, all applications shared one profile folder. An application now claims that folder by
 # creating an empty file whose name starts with this prefix.
 OWNER_PREFIX = "owner-"
-# Matches the files of a profile, their backups, and the files that operating systems add to any folder.
+# Matches the file names expected in a profile folder: our own files, their backups, and OS metadata files.
 _EXPECTED_FILE = (
     r"lock|owner-.*|.*\.sidecar-tmp|history-[0-9a-f]{64}\.sqlite.*"
     r"|(identity|config|topics|peers|opinions|bans|records|dht)\.json.*"
@@ -32,16 +32,16 @@ def legacy_folder() -> Path:
 
 
 def folder_name(client_name: str) -> str:
-    """Return a name that is valid on every file system. Its hash suffix keeps similar client names apart."""
+    """Derive a portable folder name from ``client_name``. A hash suffix prevents name collisions."""
     readable = "-".join(re.findall("[A-Za-z0-9]+", client_name)).lower()[:24] or "app"
     return f"{readable}-{content_hash(client_name.encode()).hex()[:16]}"
 
 
 def open_default(client_name: str, *, has_key: bool) -> Profile | None:
-    """Open the application's default profile folder. Blocks on the disk.
+    """Open the application's default profile folder. Blocks; raises ProfileInUse or StorageError.
 
-    If the application supplies its own key, return None unless it already has a profile from release 0.1.0.
-    Raises ProfileInUse or StorageError.
+    ``has_key`` means that the application supplies its own secret key. Such an application gets no folder
+    (None), unless release 0.1.0 already created one for it.
     """
     legacy, name = legacy_folder(), folder_name(client_name)
     own = legacy.with_name("kukuri-sidecar-apps") / name
@@ -76,8 +76,8 @@ def why_no_profile(folder: Path) -> str | None:
 def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
     """Return whether the application may use ``legacy``, the shared profile folder of release 0.1.0.
 
-    The application must own the folder. If nobody owns it, its files must look like this application wrote
-    them.
+    If the folder has an owner marker file, the marker must name this application. Otherwise we guess the
+    owner from the folder's files. ``has_key`` says whether the application supplies its own secret key.
     """
     files = _file_names(legacy)
     if owners := [name for name in files if name.startswith(OWNER_PREFIX)]:
@@ -87,7 +87,7 @@ def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
             return True
     if "identity.json" in files:
         return not has_key
-    # Saved topics without a key file mean that the folder's application supplied its own secret key.
+    # The folder has no key file. If it has saved topics, their writer must have supplied its own secret key.
     if "topics.json" in files:
         return has_key
     return "config.json" in files or not (client_name or has_key)

@@ -1,7 +1,7 @@
-"""Recovers the intact entries of a state file that is no longer valid JSON.
+"""Recovers the intact list items from a saved file that is no longer valid JSON.
 
-An entry is located by its first key, as in ``{"topic_id"``. That text cannot occur inside a JSON string.
-Texts in this module are Latin-1, so that each character stands for one byte of the file.
+We find each item by searching for its opening brace and first key, such as ``{"topic_id"``. That sequence
+cannot occur inside a JSON string. The file is decoded as Latin-1, so that one character equals one byte.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ def _fields(text: str, type_: type[Struct]) -> dict[str, object]:
 
 def _entries(text: str, type_: type[Struct]) -> list[object]:
     fields = msgspec.structs.fields(type_)
-    # Recover an entry field by field only if all its fields are required. A damaged optional field would
-    # silently get its default value.
+    # Decide whether a damaged list item may be rebuilt from its individual fields. This is unsafe if any
+    # field is optional, because a damaged optional field would silently revert to its default.
     may_reassemble = all(field.required for field in fields) and get_origin(fields[-1].type) is Entries
-    # This detects an entry that a stray "}" cut short: more of its keys appear after the brace.
+    # A stray "}" can end a JSON object too early. This pattern detects the object's leftover keys.
     continuation = re.compile(r'[^"{]*"(' + "|".join(field.name for field in fields[1:]) + ')"')
     entries: list[object] = []
     for part in re.split(rf'(?=\{{\s*"{fields[0].name}")', text)[1:]:

@@ -29,9 +29,10 @@ def check_pages(database: sqlite3.Connection) -> None:
 
 
 def salvage_rows(path: Path) -> Iterator[Row]:
-    """Yield every row of the SQLite file that holds only integers and blobs. Raises OSError.
+    """Yield the recoverable rows of a damaged SQLite file. Raises OSError.
 
-    The caller must verify each row, because the result includes index entries and damaged rows.
+    Rows with values other than integers and blobs are skipped. The caller must verify each row, because the
+    result includes index entries and damaged rows.
     """
     with path.open("rb") as file:
         number = 2  # The first page holds only the schema.
@@ -58,7 +59,7 @@ def _payload(file: BinaryIO, page_type: int, cell: BytesIO) -> bytes:
     size = _varint(cell)
     if page_type == _TABLE_LEAF:
         _varint(cell)  # Skip the rowid.
-    # The file format defines these bounds for the part of a payload that is stored in the cell.
+    # A large payload spills to overflow pages. SQLite keeps between `least` and `most` bytes in the cell.
     most = _PAGE_BYTES - 35 if page_type == _TABLE_LEAF else (_PAGE_BYTES - 12) * 64 // 255 - 23
     least = (_PAGE_BYTES - 12) * 32 // 255 - 23
     if size <= most:

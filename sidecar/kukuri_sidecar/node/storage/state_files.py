@@ -42,7 +42,7 @@ class StateFiles:
         self._profile = profile
         self._written: dict[str, bytes] = {}
         self._unknown_fields: dict[str, dict[str, object]] = {}
-        # Names of files with invalid entries. Each is backed up before it is next overwritten.
+        # Names of partly corrupt files. ``save`` backs up such a file before overwriting it.
         self._damaged: set[str] = set()
         self.warnings: list[str] = []
 
@@ -75,10 +75,10 @@ class StateFiles:
         return file
 
     def save(self, name: str, file: Struct) -> None:
-        """Replace a file if its content has changed. Raises StorageError when the write fails."""
+        """Write the struct ``file`` to the JSON file ``name``, unless unchanged. Raises StorageError."""
         if name not in self._written:
-            # Check the existing file before the first write, because it may be damaged. Start-up may have
-            # failed to rename it, or may have skipped it because saving was disabled.
+            # Read the existing file first, so that a damaged file is backed up before we overwrite it.
+            # Start-up normally makes that backup, but it may have failed or skipped the file.
             try:
                 self._read(name, type(file))
             except _UNREADABLE:

@@ -34,9 +34,9 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
 
 
 def with_strangers(value: Json, found: dict[str, Json]) -> Json:
-    """Return the JSON ``value`` with the unknown fields in ``found`` merged back in.
+    """Add the unknown fields ``found``, which decoding had skipped, back into the JSON ``value``.
 
-    If a list item has been deleted from ``value``, its unknown fields are dropped.
+    Return the merged copy. Unknown fields of list items that no longer exist are dropped.
     """
     if isinstance(value, list):
         return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]

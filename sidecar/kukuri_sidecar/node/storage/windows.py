@@ -11,7 +11,8 @@ if sys.platform == "win32":
     from ctypes import byref, wintypes
 
     CURRENT_PROCESS_TOKEN = -4  # the pseudo handle that GetCurrentProcessToken returns (winnt.h)
-    TOKEN_USER = 1  # a value of the enum TOKEN_INFORMATION_CLASS (winnt.h)
+    # The TokenUser member of the enum TOKEN_INFORMATION_CLASS (winnt.h).
+    TOKEN_USER = 1
     DACL_SECURITY_INFORMATION = 4  # from winnt.h
     SDDL_REVISION_1 = 1  # from sddl.h
 
@@ -23,10 +24,10 @@ if sys.platform == "win32":
 
     @cache
     def _user_only_descriptor() -> ctypes.c_void_p:
-        """Return a security descriptor that grants access only to the current user. It is never freed.
+        """Return a cached, never freed security descriptor that admits only the current user.
 
-        It names the user, not the file's owner, because an elevated process creates files that are owned by
-        the whole Administrators group.
+        Granting access to the file's owner would be too broad: the whole Administrators group owns the files
+        that an elevated process creates.
         """
         found, size = ctypes.create_string_buffer(256), wintypes.DWORD()
         token = wintypes.HANDLE(CURRENT_PROCESS_TOKEN)

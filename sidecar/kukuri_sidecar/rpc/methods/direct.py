@@ -70,12 +70,14 @@ async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
             raise invalid(path, "use printable ASCII without spaces")
     peer, timeout_s = read_endpoint_id(params.endpoint_id), params.timeout_ms / MS_PER_S
     node = call.server.node
-    if node.peers.connection(peer) is None:  # The param may be a ticket, whose addresses the dial needs.
+    if node.peers.connection(peer) is None:
+        # ``params.endpoint_id`` may be a whole ticket. Store the ticket's addresses for the coming dial.
         node.peers.learn(read_peer(params.endpoint_id), "ticket")
     message = node.direct.messenger.send(peer, params.payload_b64, timeout_s, params.message_id, params.after)
     try:
         await message.done.wait()
-    except asyncio.CancelledError:  # If the message is already on its way, the error becomes OutcomeUnknown.
+    except asyncio.CancelledError:
+        # If the message was already sent, ``fail`` records OutcomeUnknown instead of Cancelled.
         message.fail(Cancelled("request was cancelled"))
     if message.error:
         raise message.error

@@ -14,7 +14,8 @@ from kukuri_sidecar.rpc.methods.values import invalid, read_topic_id
 from kukuri_sidecar.rpc.registry import rpc
 
 PAGE_MESSAGES = 64
-PAGE_BYTES = 512 * 1024  # In base64, a page of this size still fits into one JSON-RPC frame.
+# Size limit of one page of `topic.history` results. After base64, a page still fits into a JSON-RPC frame.
+PAGE_BYTES = 512 * 1024
 CURSOR_BYTES = 46
 
 

@@ -1,4 +1,4 @@
-"""Methods to connect, rate and list peers."""
+"""RPC methods to connect, disconnect, block, prioritize and list peers."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ MS_PER_S = 1000
 def literal(value: str | None) -> Any:
     """Convert a StrEnum member to a plain string, for a field with a Literal type.
 
-    The return type Any bypasses mypy; a test checks instead that the enums and the Literals match.
+    The return type is Any, so mypy cannot check that the Literal allows the value. A test checks that.
     """
     return None if value is None else str(value)
 
@@ -54,7 +54,7 @@ def read_peer(text: str, index: int | None = None) -> PeerHint:
 
 
 def read_endpoint_id(text: str) -> EndpointId:
-    """Parse the param ``endpoint_id``, which may be any pasted form of a peer. Raises InvalidParams."""
+    """Extract the endpoint id from a bare id, ``id@host:port`` or a ticket. Raises InvalidParams."""
     from kukuri_sidecar.wire.pasted import clean_peer
     from kukuri_sidecar.wire.ticket import parse_peer
 
@@ -71,7 +71,8 @@ def read_topic_id(text: str, path: str) -> TopicId:
     try:
         return TopicId.from_hex(text)
     except DecodeError:
-        # Cleaning comes second, because every `topic.publish` call passes through here.
+        # Retry without copy-and-paste artefacts. The first attempt skips this cleanup to keep `topic.publish`
+        # fast.
         from kukuri_sidecar.wire.pasted import clean_id
     try:
         return TopicId.from_hex(clean_id(text))

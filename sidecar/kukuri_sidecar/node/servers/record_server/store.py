@@ -31,12 +31,13 @@ CREATE TABLE IF NOT EXISTS packets (
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS packets_by_put ON packets (put_ms);
 """
-# The casts keep a damaged column type from failing the query.
+# Corruption can change the type of a stored value. The casts let us read such a row without an error.
 _SELECT = """
 SELECT CAST(signature AS BLOB), CAST(timestamp_us AS INTEGER), CAST(dns AS BLOB)
 FROM packets WHERE key = ? AND put_ms > ?
 """
-# Free pages may hold older packets of the same key, so the highest timestamp wins.
+# Inserts a row recovered from a corrupt database, unless its key already has a newer row. Recovery can find
+# outdated rows, because SQLite leaves deleted data in free pages.
 _INSERT_SALVAGED = """
 REPLACE INTO packets SELECT ?, ?, ?, ?, ?
 WHERE NOT EXISTS (SELECT 1 FROM packets WHERE key = ? AND timestamp_us > ?)
@@ -70,8 +71,8 @@ class PacketStore:
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
         """Store ``packet`` unless the store has a newer packet for the same key.
 
-        ``expected_us`` makes this a compare-and-swap. If the stored timestamp differs, the call changes
-        nothing and returns False.
+        If ``expected_us`` is given, the stored packet must have that timestamp (compare-and-swap). Return
+        False if that condition fails, and True in every other case.
         """
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")
@@ -127,22 +128,25 @@ def _connect(path: Path | None) -> sqlite3.Connection:
         # republish within minutes.
         database.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL;" + _SCHEMA)
         check_pages(database)
-        database.execute(_SELECT, (b"", 0))  # This fails if a column's name is damaged.
+        # Run a trial query to detect corrupt column names in the schema.
+        database.execute(_SELECT, (b"", 0))
     except sqlite3.Error:
         database.close()
         raise
-    except UnicodeError as exc:  # SQLite's error message quotes the damaged bytes.
+    except UnicodeError as exc:
+        # SQLite's error message can quote corrupt schema bytes, which Python then fails to decode.
         database.close()
         raise sqlite3.DatabaseError("the schema is damaged") from exc
     return database
 
 
 def _is_damage(exc: sqlite3.DatabaseError) -> bool:
-    """Return False for errors that a repair cannot fix, such as a locked file or a full disk."""
+    """Return whether ``exc`` indicates a corrupt database, as opposed to a locked file or a full disk."""
     return not isinstance(exc, sqlite3.OperationalError) or exc.sqlite_errorcode == sqlite3.SQLITE_ERROR
 
 
-@lru_cache(maxsize=1024)  # Verifying a signature takes much longer than reading its row.
+# Results are cached, because verifying a signature is much slower than reading a row.
+@lru_cache(maxsize=1024)
 def _is_signed(*columns: object) -> bool:
     """Verify a row's signature, because SQLite does not detect damage inside a value."""
     match columns:
@@ -153,7 +157,10 @@ def _is_signed(*columns: object) -> bool:
 
 
 def _repair(path: Path) -> bool:
-    """Back up a damaged store and rebuild it from its intact rows. Return False if the file is no store."""
+    """Back up a corrupt database, then rebuild the database from its intact rows.
+
+    Return False, and change nothing, if the file does not look like one of our packet databases.
+    """
     from shutil import copy
 
     with closing(sqlite3.connect("")) as rebuilt:  # An empty name selects a temporary file.
@@ -166,10 +173,11 @@ def _repair(path: Path) -> bool:
             if not count and b"packets_by_put" not in file.read(4096):
                 return False
         backup = copy(path, backup_path(path))
-        # Write through SQLite, so that running servers that share the file see the repair.
+        # Other servers may have the file open. Copy through SQLite, so that they see the repaired data.
         try:
             _copy_database(rebuilt, path)
-        except sqlite3.DatabaseError as exc:  # SQLite refuses to write to a file whose header is invalid.
+        except sqlite3.DatabaseError as exc:
+            # SQLite cannot write to a file with a corrupt header, so empty the file and retry.
             if not _is_damage(exc):
                 raise
             os.truncate(path, 0)
