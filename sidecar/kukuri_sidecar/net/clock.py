@@ -19,9 +19,10 @@ def wall_ms() -> int:
 
 
 class Instants:
-    """Converts monotonic times to Unix milliseconds with a cached offset, so that results are repeatable.
+    """Converts monotonic times to Unix milliseconds.
 
-    The offset is updated when the two clocks have drifted apart (NTP, suspend) by more than ``MAX_DRIFT_MS``.
+    The offset between the clocks is cached, so that converting a time twice gives the same result. The offset
+    is refreshed when NTP or a suspend changes it by more than ``MAX_DRIFT_MS``.
     """
 
     def __init__(self, wall_ms: WallMs) -> None:
@@ -36,5 +37,5 @@ class Instants:
         return round(self._offset_ms + 1000 * moment)
 
     def date_ms(self, moment: float | None, now: float) -> int | None:
-        """Convert the monotonic time ``moment`` to Unix milliseconds; None if it is None or infinite."""
+        """Convert the monotonic time ``moment`` to Unix milliseconds. None and ``inf`` both give None."""
         return None if moment is None or moment == inf else self.at_ms(moment, now)

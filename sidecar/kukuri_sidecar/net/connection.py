@@ -99,7 +99,7 @@ class Connection:
 
     @property
     def relay_url(self) -> str | None:
-        """The relay that datagrams travel through at present, if any."""
+        """The URL of the relay that carries this connection, or None if the path is direct."""
         return self._endpoint.relay_url(self._core.address)
 
     @property
@@ -161,10 +161,10 @@ class Connection:
         return self._core.answer_delay_s
 
     def acknowledge_late(self) -> None:
-        """Increase our ACK delay, so that more ACKs are piggybacked on data. The peer must do the same.
+        """Increase our ACK delay, so that more ACKs are piggybacked on data.
 
-        This halves the number of packets when traffic is light, at the cost of slower retransmission after a
-        loss.
+        Call this only if the peer also increases its delay, which our loss detection then assumes. Light
+        traffic needs half as many packets, but lost packets are retransmitted later.
         """
         self._core.acknowledge_late()
 
@@ -213,7 +213,7 @@ class Connection:
         self._core.stop_probing()
 
     def send_note(self, data: bytes) -> None:
-        """Send ``data`` in an unreliable QUIC DATAGRAM frame. Keep it short. Rust iroh nodes ignore it."""
+        """Send a short payload in an unreliable QUIC DATAGRAM frame. Rust iroh nodes ignore such frames."""
         self._core.send_note(data)
         self._endpoint.wake()
 

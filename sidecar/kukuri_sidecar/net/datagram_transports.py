@@ -116,6 +116,6 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        # Close the socket only if it was replaced, which cancels ``scope``. A shutdown cancels the whole task
-        # and skips this line, because the endpoint still needs the socket to send CONNECTION_CLOSE.
+        # This line runs only after a rebind has replaced the socket and cancelled ``scope``. A shutdown
+        # cancels the whole task instead, so the socket stays open for sending CONNECTION_CLOSE.
         udp.close()

@@ -112,7 +112,7 @@ class _LookUp:
     async def _ask(
         self, index: int, start_s: float, everything: anyio.CancelScope, until_first: bool
     ) -> None:
-        """Wait ``start_s``, then query one server. Cancel the other queries if the result is final."""
+        """Wait ``start_s``, then query one server. Cancel the other queries if this completes the lookup."""
         await anyio.sleep(start_s * (1 + JITTER * (2 * self._rng.random() - 1)))
         server = self._servers[index % len(self._servers)]
         if server in self._final:

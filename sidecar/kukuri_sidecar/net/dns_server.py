@@ -16,7 +16,7 @@ _log = logging.getLogger(__name__)
 
 # Limit on UDP queries handled at once. Further queries are dropped, and their clients retry.
 MAX_ANSWERING = 256
-MAX_CONNECTIONS = 64  # TCP connections beyond this number are closed at once
+MAX_CONNECTIONS = 64  # Limit on concurrent TCP connections. Any further connection is closed immediately.
 TCP_S = 5.0  # timeout for reading one TCP query and sending its answer
 # Number of attempts to find a port that is free for both UDP and TCP. On a busy machine, one in ten free UDP
 # ports is in use for TCP.

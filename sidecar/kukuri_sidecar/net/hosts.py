@@ -21,7 +21,8 @@ from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.dns import look_up_ips
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 
-RESOLVE_TIMEOUT_S = 3.0  # same as the default of the configuration field dns.timeout_ms
+# Timeout for the system resolver. It equals the default of the ``dns.timeout_ms`` setting.
+RESOLVE_TIMEOUT_S = 3.0
 MAX_ADDRESSES_PER_NAME = 8
 # Timeout for the fallback DNS servers. The sum of this value and ``RESOLVE_TIMEOUT_S`` must stay below the
 # HTTP client's connect timeout of 5 s.

@@ -76,7 +76,7 @@ class HttpClient:
                     try:
                         return await self._exchange(method, path, body, headers)
                     except reasons:
-                        pass  # the idle connection was already closed; our requests can safely be repeated
+                        pass  # The server closed the idle connection. Our requests are safe to retry.
                 await self.close()
             return await self._exchange(method, path, body, headers)
         except (*reasons, httpcore.ProxyError, httpcore.UnsupportedProtocol) as exc:

@@ -20,9 +20,10 @@ from kukuri_sidecar.wire.http_date import encode_http_date
 
 _log = logging.getLogger(__name__)
 
-MAX_CONNECTIONS = 512  # connections beyond this number are closed at once; each takes 20 KiB
+# Limit on concurrent connections, which take 20 KiB each. Any further connection is closed immediately.
+MAX_CONNECTIONS = 512
 MAX_HEADER_BYTES = 8_192  # limit on the size of a request's headers, the same as in most HTTP servers
-IDLE_S = 75.0  # keep-alive timeout between two requests, the same as nginx's default
+IDLE_S = 75.0  # An idle keep-alive connection is closed after this long, as in nginx by default.
 REQUEST_S = 10.0  # timeout for reading a request and sending its response
 READ_BYTES = 4_096
 

@@ -12,7 +12,7 @@ from kukuri_sidecar.net.process import rss_bytes
 SPARE_BYTES = 4 << 20  # memory is released once usage exceeds its lowest observed value by this much
 # Interval between checks of memory usage, short enough to release memory within a minute of a peak.
 LOOK_S = 15.0
-# Garbage collections become less frequent while they free little memory. This is the longest interval.
+# The interval between garbage collections doubles after each one that frees little, up to this maximum.
 MAX_PAUSE_S = 960.0
 
 

@@ -65,8 +65,8 @@ class MovableTimer:
                 ring(loop.time())
                 self.at = due()
             except Exception as exc:
-                # Raise the error in the task that awaits ``serve``; the event loop would only log it.
-                if broken.done():  # the waiting task has just been cancelled and cannot take the error
+                # Pass the exception to the task in ``serve``. If raised here, it would only be logged.
+                if broken.done():  # The future is cancelled, so no task would see the exception.
                     raise
                 broken.set_exception(exc)
             else:

@@ -16,7 +16,7 @@ import anyio
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.net.gateway import find_gateway
 
-# Debounce delay: a network switch causes a burst of address and route changes, which is reported once.
+# A network change causes a burst of address and route events. We wait this long, then report them together.
 SETTLE_S = 0.25
 # We check at this interval whether the machine was suspended. Without rtnetlink, we also poll the addresses
 # and the gateway.

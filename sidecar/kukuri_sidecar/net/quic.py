@@ -134,8 +134,8 @@ class QuicEndpoint:
 
         ``relays`` sends datagrams through relay servers; the caller must pass datagrams received from relays
         to the method ``relayed``. ``moved`` is called when a peer's address changes. ``noted`` is called with
-        the payload of each QUIC DATAGRAM frame. ``other_datagrams`` is called with non-QUIC datagrams, which
-        are dropped if it is None.
+        the payload of each QUIC DATAGRAM frame. ``other_datagrams`` is called with non-QUIC datagrams;
+        without that callback, they are dropped.
         """
         self.dials = DialCounters()
         # Called when an iroh peer announces a new address of its own.
@@ -338,7 +338,7 @@ class QuicEndpoint:
         self._pump(anyio.current_time())
 
     async def close_all(self, code: int, reason: str, grace_s: float) -> None:
-        """Close all connections, and wait up to ``grace_s`` to notify the peers and the handlers."""
+        """Close all connections, and wait up to ``grace_s`` for the CONNECTION_CLOSE frames to be sent."""
         with anyio.move_on_after(grace_s):
             for connection in self.connections:
                 connection.close(code, reason)
@@ -384,7 +384,7 @@ class QuicEndpoint:
         if is_beat and now < self._beat.at:
             return
         if is_beat or now >= self._alarm.at + STALL_S:
-            # This process was busy or suspended: read the waiting datagrams before timing out any peer.
+            # Datagrams may have queued up unread. Process them first, so that no live peer times out.
             self._take(self._carriers.drain(), now)
         if now >= self._core.deadline():
             self._core.on_deadline(now)

@@ -32,8 +32,8 @@ from kukuri_sidecar.wire.relay_url import canonical_relay_url, relay_key
 # retransmits their data.
 MAX_WAITING = 512
 MAX_AGE_S = 3.0  # datagrams queued for longer than this are dropped as stale, as in iroh-relay
-# Dialling a peer skips the relay's reconnect backoff. Such reconnects are at least this far apart, so that
-# peers cannot make us flood a relay.
+# Dialling a peer through a disconnected relay triggers a reconnect without backoff. This minimum interval
+# between attempts keeps peers from making us flood the relay.
 LEAST_PAUSE_S = 1.0
 CONNECT_S = 10.0  # connect timeout, the same as in iroh-relay's client
 
@@ -64,9 +64,10 @@ class RelayLink:
         self.key = relay_key(url)
         self.is_served = False
         self.latency_s: float | None = None
-        self.error: RelayUnavailable | None = None  # why the last connection ended or failed
+        # Why the last connection or connection attempt failed. A successful reconnect resets this to None.
+        self.error: RelayUnavailable | None = None
         self.used_at = anyio.current_time()
-        self.heard_at: float | None = None  # when the relay last sent anything
+        self.heard_at: float | None = None  # When the relay's last message arrived; None before the first.
         self.is_down = False  # True after a connection failure; ``send`` then refuses datagrams
         self._tried_at = self.used_at
         self._secret = secret

@@ -25,15 +25,17 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-# The IPv6 prefix of the virtual addresses, the same as in iroh's src/socket/mapped_addrs.rs.
+# Each relayed peer gets a virtual IPv6 address with this prefix, as in iroh (src/socket/mapped_addrs.rs).
 NETWORK = bytes.fromhex("fd15070a510b")
-PORT = 12_345  # all virtual addresses have this dummy port, as in iroh
+PORT = 12_345  # The virtual addresses of relayed peers all use this dummy port, as in iroh.
 MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB with TLS
 # Rate limit on new relay connections: peers supply relay URLs, and must not make us flood those servers.
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
-# Size of the LRU table of virtual addresses. An evicted entry is recreated by the peer's next datagram.
+# Size of the LRU table from virtual IP addresses to relayed peers. If a peer is evicted, its next datagram
+# restores the entry.
 MAX_PATHS = 4_096
-# A relay connection closes after this long without datagrams, as in iroh. Pinned relays stay connected.
+# A relay connection closes after this long without datagrams, as in iroh. Our home relay, through which peers
+# reach us, is exempt.
 IDLE_S = 60.0
 
 _log = logging.getLogger(__name__)
@@ -65,7 +67,8 @@ class RelayPaths:
         ``changed`` is called when a relay connects, disconnects or has a new round-trip time.
         """
         self.is_on = True  # when False, no relay connection is opened
-        self.kept: Sequence[str] = ()  # URLs of the pinned relays, which stay connected even when idle
+        # The URLs of the relays that stay connected even when idle: our home relay, or the candidates for it.
+        self.kept: Sequence[str] = ()
         self.bytes_sent = self.bytes_received = 0  # these count datagram payloads, without relay framing
         self._secret = secret
         self._rng = rng
@@ -125,7 +128,7 @@ class RelayPaths:
         self._paths.clear()
 
     def network_changed(self) -> None:
-        """Close all relay connections after a network change, then reconnect to the pinned relays."""
+        """Close all relay connections after a network change, and reopen those listed in ``self.kept``."""
         for key, link in list(self._links.items()):
             self._leave(key)
             if is_among(key, self.kept):
@@ -145,7 +148,7 @@ class RelayPaths:
 
     @property
     def heard_at(self) -> float | None:
-        """When any connected relay last sent anything, in monotonic seconds."""
+        """The monotonic time of the last message from any current relay, or None if none has arrived."""
         return max((link.heard_at for link in self._links.values() if link.heard_at), default=None)
 
     def is_failing(self, url: str) -> bool:
@@ -193,7 +196,10 @@ class RelayPaths:
         return lost
 
     def link_in_use(self, url: str) -> RelayLink | None:
-        """Return the client for a relay, creating it if needed. An existing client keeps its backoff."""
+        """Return the relay's client, creating it if needed.
+
+        Unlike ``link``, this method does not cut short the reconnect backoff of a disconnected client.
+        """
         return self._links.get(url) or self.link(url)
 
     def _receive(self, link: RelayLink, datagrams: list[tuple[bytes, EndpointId]]) -> None:
@@ -213,7 +219,7 @@ class RelayPaths:
         with scope:
             try:
                 await link.run()
-            except Exception:  # an error with one relay must not end the node
+            except Exception:  # An error in one relay connection must not crash the node.
                 _log.exception("relay %s is given up", link.url)
                 self._leave(link.key)
 
@@ -224,9 +230,9 @@ class RelayPaths:
                 self._leave(key)
 
     def _evict_one(self) -> bool:
-        """Evict the least recently used relay, skipping relays that are connected or pinned.
+        """Evict the least recently used disconnected relay. Return False if no relay can be evicted.
 
-        Returns False if no relay can be evicted.
+        The relays in ``self.kept``, such as our home relay, are never evicted.
         """
         others = [
             link for key, link in self._links.items() if not is_among(key, self.kept) and not link.is_served

@@ -82,8 +82,8 @@ class UdpSocket:
         """
         self.wanted = bind
         self._counters = counters
-        # ``hold(True)`` pauses reading and ``hold(False)`` resumes it. It does nothing until ``run`` has
-        # registered a reader callback with the event loop.
+        # Call ``hold(True)`` to pause reading and ``hold(False)`` to resume. ``run`` replaces this no-op with
+        # the real function when it registers the socket with the event loop.
         self.hold: Callable[[bool], None] = lambda _: None
         family = socket.AF_INET6 if bind.is_ipv6 else socket.AF_INET
         try:
@@ -160,9 +160,9 @@ class UdpSocket:
                 if batch := self.drain():
                     on_batch(batch)
             except Exception as exc:
-                # Raise the error in the task that awaits ``run``; the event loop would only log it.
+                # Pass the exception to the task in ``run``. If raised here, it would only be logged.
                 loop.remove_reader(self._socket)
-                if broken.done():  # the waiting task has just been cancelled and cannot take the error
+                if broken.done():  # The future is cancelled, so no task would see the exception.
                     raise
                 broken.set_exception(exc)
 
@@ -300,7 +300,7 @@ class UdpSockets:
         """Bind the given addresses. On failure, close the newly bound sockets and raise OSError.
 
         ``before`` holds the previous sockets, which stay open. A previous socket is reused if it has the
-        requested address. Set ``anew`` to force a new socket for port 0.
+        requested address. If ``anew`` is set, a request for port 0 always gets a new socket.
 
         On a machine without IPv6, a ``v6`` of ``[::]:0`` is skipped without an error.
         """

@@ -26,8 +26,8 @@ READ_BYTES = 65_536
 # A read of n bytes may contain at most ``MAX_SMALL_FRAMES + n // LEAST_FRAME_BYTES`` frames. Without this
 # limit, a flood of empty frames would block the event loop for 0.3 s per 64 KiB.
 MAX_SMALL_FRAMES = 64
-# Many frames with a smaller average size than this count as a flood. Honest traffic is not affected, because
-# a frame with a datagram has at least 50 bytes.
+# Flood detection allows one WebSocket frame per this many received bytes. Honest traffic stays below that
+# rate, because a frame with a datagram has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
 SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
@@ -35,7 +35,10 @@ CLOSE_S = 1.0  # timeout for sending the close frame
 
 
 class WebSocketEnded(Exception):
-    """The peer closed the WebSocket, stopped responding or violated the protocol. This error is internal."""
+    """The peer closed the WebSocket, stopped responding or violated the protocol.
+
+    Callers must catch this exception, because it is not an RPC error.
+    """
 
 
 class WebSocket:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-# The token bucket holds this many seconds of traffic. A burst can thus raise a ten-second average by at most
-# 1 % above the rate limit.
+# The token bucket's capacity, in seconds of traffic at the rate limit. Averaged over ten seconds, traffic
+# thus exceeds the limit by at most 1 %.
 BURST_S = 0.1
 
 
@@ -24,14 +24,14 @@ class Allowance:
         self._promised = 0
 
     def promise(self, size: int, now: float) -> None:
-        """Charge ``size`` bytes before they are transferred. They are not charged a second time later."""
+        """Count ``size`` bytes against the rate limit in advance. Their later transfer is then free."""
         self._promised += size
         self._bucket.charge(now, size)
 
     def wait_s(self, total: int, now: float) -> float:
-        """Return the seconds until the cap allows more traffic, or 0.0 if it does now.
+        """Return the seconds to wait until the rate limit allows more traffic; 0.0 means no wait.
 
-        ``total`` is the current value of the caller's byte counter.
+        ``total`` is the cumulative number of bytes that the caller has transferred.
         """
         passed, self._total = total - self._total, total
         promised = min(passed, self._promised)

@@ -14,7 +14,8 @@ ItemT = TypeVar("ItemT")
 HOLD_S = 0.2  # Longest wait for a missing message; kept short so that one loss does not stall a conversation.
 MAX_HELD = 1_024  # Limit on buffered messages, over all authors.
 MAX_HELD_BYTES = 4 << 20  # Limit on the total size of the buffered messages.
-# Limit on the (author, session) pairs whose next sequence number we track, with LRU eviction.
+# We track the next sequence number of this many senders, with LRU eviction. A message author counts as a new
+# sender after each restart.
 MAX_KEYS = 10_000
 
 
@@ -28,10 +29,10 @@ class _Held(Generic[KeyT, ItemT]):
 
 
 class AuthorOrder(Generic[KeyT, ItemT]):
-    """A reorder buffer that delivers items by sequence number. Each key has its own sequence, from 1.
+    """A reorder buffer. Each key identifies a sender, whose items are numbered from 1.
 
-    An item waits up to ``HOLD_S`` for its missing predecessors, and then the gap is skipped. This also
-    applies to the first item received for a key. A skipped item that arrives later is delivered at once, out
+    An item waits up to ``HOLD_S`` for its missing predecessors, even if it is the first item from its sender.
+    After that, the item is delivered without them. A predecessor that arrives later is delivered at once, out
     of order.
     """
 

@@ -74,7 +74,7 @@ class BucketPerKey:
         return len(self._buckets)
 
     def of(self, key: Hashable) -> TokenBucket:
-        """Return the bucket of ``key``."""
+        """Return the token bucket for ``key``, creating it if needed, and mark it as most recently used."""
         bucket = self._buckets.pop(key, None) or TokenBucket(self._rate, self._burst)
         if len(self._buckets) >= self._most:
             del self._buckets[next(iter(self._buckets))]

@@ -92,7 +92,9 @@ def sample(rng: Rng, items: Sequence[T], count: int) -> list[T]:
     return pool[:count]
 
 
-STALE_TIMERS = 64  # The timer heap is compacted when stale entries outnumber live ones by more than this.
+# Cancelled and rescheduled timers leave stale heap entries. The heap is rebuilt when they outnumber the live
+# entries by more than this.
+STALE_TIMERS = 64
 
 
 class Timers(Generic[T]):

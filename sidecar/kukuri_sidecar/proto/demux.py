@@ -30,5 +30,6 @@ def classify(datagram: bytes, our_cids: Container[bytes]) -> Kind:
         return Kind.QUIC
     if first == 0x64 and 0x30 <= datagram[1] <= 0x39:
         return Kind.KRPC
-    # With QUIC's fixed bit set, a packet with an unknown connection id may be a stateless reset.
+    # The connection id is unknown. If QUIC's fixed bit is set, pass the packet to QUIC anyway, because it may
+    # be a stateless reset.
     return Kind.QUIC if first & 0x40 else Kind.UNKNOWN

@@ -10,7 +10,7 @@ MAX_KEPT = 128
 
 
 class Latencies:
-    """Latency samples, added in seconds and reported in whole milliseconds (None while there are none)."""
+    """Collects latency samples in seconds, and reports statistics in whole milliseconds."""
 
     __slots__ = ("_kept", "count")
 
@@ -24,12 +24,12 @@ class Latencies:
         self._kept.append(seconds)
 
     def percentile_ms(self, percent: int) -> int | None:
-        """Return the given percentile of the latest samples (nearest rank)."""
+        """Return the nearest-rank percentile of the recent samples, or None if there are no samples."""
         if not self._kept:
             return None
         return round(1000 * sorted(self._kept)[ceil(percent * len(self._kept) / 100) - 1])
 
     @property
     def last_ms(self) -> int | None:
-        """The latest sample."""
+        """The latest latency sample in milliseconds, or None if there are no samples."""
         return round(1000 * self._kept[-1]) if self._kept else None

@@ -16,8 +16,9 @@ from kukuri_sidecar.wire.addr import SocketAddr
 # Each value is the timeout of one attempt to reach the router. We give up much sooner than the two minutes of
 # RFC 6886 section 3.1, because home routers answer within 10 ms.
 TRIES_S = (0.25, 0.5, 1.0)
-LEAST_PAUSE_S = 4.0  # the minimum between two renewals (RFC 6887 section 11.2.1)
-# Tolerance for rounding and delay when comparing the router's epoch with our clock (RFC 6886 section 3.6).
+LEAST_PAUSE_S = 4.0  # Minimum interval between two renewals of a port mapping (RFC 6887 section 11.2.1).
+# We detect a router restart by comparing its reported uptime with our mapping's age. This tolerance allows
+# for rounding and network delay (RFC 6886 section 3.6).
 EPOCH_SLACK_S = 2.0
 ANY = SocketAddr("0.0.0.0", 0)  # noqa: S104 - lets the router choose the external address and port
 
@@ -27,9 +28,9 @@ class LeaseEnded(Exception):
 
 
 class PortLease:
-    """The mapping of one port. ``external`` is its public address, None while there is no mapping.
+    """A UDP port mapping on the router, maintained with PCP or NAT-PMP.
 
-    All times are monotonic seconds.
+    ``external`` is the mapped public address, or None while no mapping exists. Times are monotonic seconds.
     """
 
     def __init__(self, own_host: str, port: int, lease_s: int, rng: Rng) -> None:
@@ -40,7 +41,8 @@ class PortLease:
         self._lease_s = lease_s
         self._nonce = rng.getrandbits(8 * pcp.NONCE_BYTES).to_bytes(pcp.NONCE_BYTES, "big")
         self._is_pcp = True
-        self._host: str | None = None  # the router's public address, which NAT-PMP reports separately
+        # The router's public IP address, or None until known. NAT-PMP needs a separate request to get it.
+        self._host: str | None = None
         self._tries = 0
         self._due = inf
         self._granted_at = self._ends_at = self._restored_at = -inf
@@ -99,8 +101,8 @@ class PortLease:
     def announced(self, data: bytes, now: float) -> None:
         """Process a router's multicast announcement; renew early if the router has lost our mapping.
 
-        The announcement's epoch is the time since the router reset its mapping table. Our mapping is lost if
-        it was granted before that reset.
+        The announcement says how long ago the router reset its mapping table. A mapping granted before that
+        reset no longer exists.
         """
         epoch_s = (pcp if data[:1] == bytes([pcp.VERSION]) else nat_pmp).announced_epoch_s(data)
         if epoch_s is None or epoch_s > now - self._granted_at + EPOCH_SLACK_S or self._tries:

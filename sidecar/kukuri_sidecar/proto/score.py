@@ -36,7 +36,7 @@ BAN_SPREAD = 0.25
 
 
 class Fault(StrEnum):
-    """A violation that only a broken or hostile program commits."""
+    """A kind of peer misbehaviour that lowers the peer's score. Correct peers never cause these faults."""
 
     FLOOD = "flood"  # The peer exceeded its rate limit. Each second over the limit counts as one fault.
     MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
@@ -50,7 +50,10 @@ _POINTS = {Fault.FLOOD: 1.0, Fault.MALFORMED: 2.5, Fault.FALSE_PROMISES: 0.025, 
 
 
 class Ban(Struct, frozen=True):
-    """A peer's ban, which ends at ``until`` (monotonic seconds). ``count`` is the number of bans so far."""
+    """A temporary ban of a peer.
+
+    ``until`` is the expiry time in monotonic seconds. ``count`` is how often this peer has been banned.
+    """
 
     reason: Fault
     until: float
@@ -59,7 +62,11 @@ class Ban(Struct, frozen=True):
 
 @dataclass(slots=True)
 class _Rating:
-    """One peer's reputation. ``faults`` and ``messages`` decay over time; ``at`` is their last update."""
+    """The inputs to one peer's score.
+
+    ``faults`` holds penalty points, and ``messages`` counts the messages that this peer delivered first. Both
+    decay exponentially, and ``at`` is when the decay was last applied.
+    """
 
     at: float
     heard_at: float
@@ -105,7 +112,7 @@ class Score:
         return dict(rating.seen) if rating else {}
 
     def ban(self, peer: EndpointId, now: float) -> Ban | None:
-        """Return the peer's current ban."""
+        """Return the peer's active ban, or None if the peer is not banned."""
         rating = self._ratings.get(peer)
         return rating.ban if rating and rating.ban and now < rating.ban.until else None
 
@@ -114,7 +121,7 @@ class Score:
         return {peer: ban for peer in self._ratings if (ban := self.ban(peer, now))}
 
     def connected(self, peer: EndpointId, now: float) -> None:
-        """Start counting the peer's connected time."""
+        """Record when the peer connected, because its score grows with the age of the connection."""
         self._rating(peer, now).since = now
 
     def disconnected(self, peer: EndpointId, now: float) -> None:

@@ -18,13 +18,15 @@ STANDING_S = 0.15
 LATE_S = 0.3
 SLACK_S = 0.1  # The window allows this much queueing delay, so that the path is never idle.
 FLOOR_BYTES = 2_400  # The smallest window is two packets, like the minimum congestion window of RFC 9002.
-# A send window that grows beyond this size becomes unlimited. The gossip layer has its own, lower limit on
-# unacknowledged bytes.
+# Above this size, the send window is set to infinity. That is safe, because the gossip layer enforces a lower
+# limit on unacknowledged bytes.
 CEILING_BYTES = 1 << 20
 GROWTH = 1.25
 # While the window is unlimited, we wait this long between delay measurements, to avoid timing every write.
 PAUSE_S = 0.03
-LEAST_S = 0.001  # Lower bound for round-trip samples, in case the peer reports an excessive ACK delay.
+# RTT samples are clamped to this minimum, because subtracting the peer's reported ACK delay can make them
+# negative.
+LEAST_S = 0.001
 # The estimate of the path's minimum delay expires after this long, unless a new sample confirms it.
 TRUST_S = 5.0
 
@@ -32,9 +34,9 @@ TRUST_S = 5.0
 class SendWindow:
     """A delay-based limit on the unacknowledged bytes sent to one peer.
 
-    ``limit`` is ``inf`` until the path shows congestion. The window samples the round-trip time of one write
-    at a time. After a write, call ``wrote`` if ``now >= watch_at``. Call ``acknowledged`` when the peer
-    acknowledges that write. Before a write, call ``hold`` if ``now >= late_at``.
+    ``limit`` is ``inf`` until the path shows congestion. The caller times one write at a time: it calls
+    ``wrote`` for the first write after ``watch_at``, and ``acknowledged`` when the ACK arrives. If the ACK is
+    still missing at ``late_at``, the caller must call ``hold`` before writing more.
     """
 
     __slots__ = (
@@ -55,7 +57,7 @@ class SendWindow:
         self.limit: float = inf
         self.late_at = inf
         self.watch_at = -inf  # The next round-trip measurement starts with the first write after this time.
-        # The limit to restore after an overdue acknowledgement has paused writing; None if not paused.
+        # While an overdue ACK pauses writing, this holds the previous ``limit``. Otherwise it is None.
         self._saved_limit: float | None = None
         self._min_rtt_s = inf  # The path's minimum delay from a write to its acknowledgement.
         self._min_rtt_at = -inf
@@ -92,7 +94,8 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
-        # Resume writing if we paused for this acknowledgement. It may be late only because of a lost packet.
+        # If this ACK was overdue, writing is paused. Resume now, because a single late ACK may indicate
+        # packet loss rather than congestion.
         if self._saved_limit is not None:
             self._rate = self._size / took_s
             self.limit, self._saved_limit = min(self._saved_limit, self._fitting()), None

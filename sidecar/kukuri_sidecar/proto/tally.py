@@ -30,7 +30,7 @@ class Tally:
         self._note(server, 0)
 
     def missed(self, server: str, error: str) -> None:
-        """Count a failure: the server was unreachable, refused or did not answer. ``error`` is its kind."""
+        """Count a query that ``server`` refused or never answered. ``error`` names the kind of failure."""
         self.failed += 1
         self.last_error = error
         self._note(server, self.failing.get(server, 0) + 1)

@@ -13,7 +13,7 @@ MAX_PORT = 65535
 # Prefix of the virtual IPv6 addresses that stand for relayed peers (iroh src/socket/mapped_addrs.rs).
 MAPPED_PREFIX = "fd15:70a:510b:"
 MAX_HOST_NAME_CHARS = 253  # the longest name that fits DNS's 255-byte wire format (RFC 1035 section 3.1)
-# This limit is our own: about twice the longest host name. Typical relay URLs have 40 characters.
+# We allow a relay URL to be about twice as long as the longest host name. A typical URL has 40 characters.
 MAX_RELAY_URL_CHARS = 512
 
 _IPV4_BYTES = 4

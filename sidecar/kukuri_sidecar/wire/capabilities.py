@@ -15,7 +15,8 @@ from enum import IntFlag
 
 from kukuri_sidecar.wire.gossip_messages import IHave, encode
 
-MAX_BYTES = 32  # The capability trailer is limited to this size, because every node of a topic forwards it.
+# Size limit for the encoded capability flags. It is small because every node of a topic forwards them.
+MAX_BYTES = 32
 _MAGIC = b"\xe1SC"
 _VERSION = 1
 
@@ -24,8 +25,9 @@ class Capability(IntFlag):
     """The extensions to the iroh-gossip protocol that a peer supports."""
 
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
-    CONTROL = 2  # the peer reads control data appended to an empty IHave message
-    # The peer accepts duplicate payloads without replying with Prune. It also delays its QUIC ACKs.
+    CONTROL = 2  # The peer understands our extension messages, which we append to an empty IHave message.
+    # The peer tolerates redundant copies of a gossip message: it does not reply with Plumtree's Prune. Such a
+    # peer also delays its QUIC ACKs.
     COPIES = 4
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
@@ -36,13 +38,19 @@ KNOWN = OURS | Capability.HISTORY
 
 
 def encode_capabilities(capabilities: Capability) -> bytes:
-    """Encode the flags as a trailer, to be appended to gossip peer data or to an empty IHave message."""
+    """Encode the flags that advertise our protocol extensions.
+
+    The caller appends the result to our gossiped addresses or to an empty IHave message.
+    """
     flags = int(capabilities)
     return _MAGIC + bytes([_VERSION]) + flags.to_bytes(max(1, (flags.bit_length() + 7) // 8), "little")
 
 
 def decode_capabilities(trailer: bytes) -> Capability | None:
-    """Parse a capability trailer; None if it is not one. Unknown flags and newer versions are tolerated."""
+    """Parse the flags that advertise a peer's protocol extensions.
+
+    Returns None if ``trailer`` has another format. Unknown flags and the version byte are ignored.
+    """
     if len(trailer) <= len(_MAGIC) + 1 or len(trailer) > MAX_BYTES or not trailer.startswith(_MAGIC):
         return None
     return Capability(int.from_bytes(trailer[len(_MAGIC) + 1 :], "little") & int(KNOWN))

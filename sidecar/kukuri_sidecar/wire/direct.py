@@ -9,9 +9,11 @@ from typing import NamedTuple
 
 from kukuri_sidecar.errors import DecodeError
 
-# A greeting starts like an empty IHave message, so that every iroh-gossip node can decode and ignore it.
+# The greeting frame asks whether a peer supports direct messages. It parses as an empty IHave message, so
+# plain iroh-gossip nodes ignore it.
 _GREETING_KIND = b"\x01\x03\x00"
-# A message starts like a Gossip message, so that ``FrameReader`` keeps the first bytes of an oversize one.
+# Direct messages reuse the type tag of Gossip messages. For that tag, ``FrameReader`` saves the first bytes
+# of an oversize frame, so we can tell the sender which message was too large.
 _MESSAGE_KIND = b"\x01\x00"
 _WELCOME_KIND, _RECEIPT_KIND = b"\x02", b"\x03"
 _GREETING = struct.Struct(">3sQ")
@@ -36,20 +38,28 @@ class DirectStatus(IntEnum):
 
 
 class DirectGreeting(NamedTuple):
-    """Asks whether the peer supports direct messages. The welcome repeats ``number``."""
+    """Asks whether the peer supports direct messages. The ``DirectWelcome`` reply echoes ``number``."""
 
     number: int
 
 
 class DirectWelcome(NamedTuple):
-    """Answers a greeting. ``epoch`` changes when the receiver has forgotten which messages it delivered."""
+    """Confirms support for direct messages, in reply to the ``DirectGreeting`` with the same ``number``.
+
+    ``epoch`` is a random id of the responder's duplicate detection table. If it changes, the table was lost,
+    and a retransmitted message could be delivered twice.
+    """
 
     number: int
     epoch: int
 
 
 class DirectMessage(NamedTuple):
-    """One transmission of a message. ``after`` is empty, or the id of a message that must precede it."""
+    """An application message for a single peer.
+
+    A retransmission keeps its ``message_id`` but gets a new ``number``. If ``after`` is not empty, the
+    message with that id must be delivered first.
+    """
 
     number: int
     message_id: str
@@ -58,7 +68,10 @@ class DirectMessage(NamedTuple):
 
 
 class DirectReceipt(NamedTuple):
-    """Reports the outcome of the transmission ``number``, and the receiver's size limit."""
+    """Tells the sender whether the ``DirectMessage`` with the same ``number`` was delivered.
+
+    ``max_payload_bytes`` is the largest payload that the receiver accepts.
+    """
 
     number: int
     status: DirectStatus
@@ -100,7 +113,10 @@ def decode_direct(body: bytes) -> DirectFrame | None:
 
 
 def skipped_number(head: bytes) -> int:
-    """Return the transmission number of an oversize message, given its ``SkippedFrame.message_id``."""
+    """Return ``DirectMessage.number`` of a message that was discarded for being too large.
+
+    ``head`` is the start of the message after its type tag, as saved in ``SkippedFrame.message_id``.
+    """
     return int.from_bytes(head[:8])
 
 

@@ -51,7 +51,7 @@ class Rcode(IntEnum):
 
 
 class Question(NamedTuple):
-    """A client's query."""
+    """A parsed DNS query that our server received."""
 
     id: int
     flags: int
@@ -150,7 +150,8 @@ def _write_soa(out: bytearray, zone: str, ttl_s: int, written: dict[str, int]) -
     write_name(out, zone, written)
     data_at = len(out) + RECORD.size
     out += bytes(RECORD.size)
-    write_name(out, zone, written)  # MNAME (the primary server) is a dummy, as there are no zone transfers
+    # Use the zone's name as a dummy MNAME (primary server), because we do not support zone transfers.
+    write_name(out, zone, written)
     write_name(out, f"hostmaster.{zone}", written)
     out += _TIMES.pack(1, 3600, 600, 86_400, ttl_s)
     RECORD.pack_into(out, data_at - RECORD.size, SOA, CLASS_IN, ttl_s, len(out) - data_at)

@@ -48,11 +48,11 @@ def record_name(endpoint_id: EndpointId, origin: str = "") -> str:
 def sign_endpoint_data(
     secret: SecretKey, data: EndpointData, timestamp_us: int, *, ttl_s: int = TTL_S
 ) -> SignedPacket:
-    """Return the signed packet with ``data``, in iroh's order: relays, addresses, user data.
+    """Encode ``data`` as TXT records in a signed pkarr packet, in iroh's order: relays, addresses, user data.
 
-    To keep the DNS message within 500 bytes, addresses and then relays are dropped from the end of their
-    lists. Raises LocalProtocolError for user data above 245 bytes or an unusable relay URL. Note that iroh
-    truncates a value at the first ``=`` inside it.
+    If the DNS message exceeds 500 bytes, we drop addresses and then relays, last first. Raises
+    LocalProtocolError for an unusable relay URL or more than 245 bytes of user data. Avoid ``=`` in a value,
+    because iroh truncates the value there.
     """
     if not all(map(is_relay_url, data.relay_urls)):
         raise LocalProtocolError(f"no relay URLs: {data.relay_urls}")

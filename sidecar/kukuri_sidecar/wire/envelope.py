@@ -23,7 +23,8 @@ from kukuri_sidecar.errors import DecodeError, LocalProtocolError
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 
-# Size of header plus signature. With the default frame limit, that leaves 3,942 bytes for the payload.
+# The envelope's header and signature add this many bytes. A default-size gossip frame then has room for 3,942
+# bytes of payload.
 OVERHEAD_BYTES = 115
 FLAG_SEALED = 0x01
 FLAG_FRAGMENT = 0x02

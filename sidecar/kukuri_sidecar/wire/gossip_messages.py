@@ -36,7 +36,7 @@ MAX_ROUND = 0xFFFF
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-# These bytes start our optional trailer on a Gossip message. The trailer selects a Plumtree broadcast tree.
+# These magic bytes start our extension of a Gossip message, which names the Plumtree tree to forward it on.
 _TREE_MAGIC = b"\xe1ST"
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
 # A Gossip message's fixed overhead: two enum tags, the message id, a scope tag and a one-byte hop count.
@@ -63,7 +63,7 @@ class PeerWithData(NamedTuple):
 
 
 class Join(NamedTuple):
-    """Asks to join the topic. ``data`` holds the sender's encoded addresses."""
+    """Asks to join the topic (HyParView). ``data`` holds the sender's encoded addresses, if it has any."""
 
     data: bytes | None
 
@@ -97,9 +97,9 @@ class Neighbor(NamedTuple):
 
 
 class Disconnect(NamedTuple):
-    """Drops the receiver as a neighbor.
+    """Tells the receiver that the sender has removed it from the active view (HyParView).
 
-    ``alive`` is true if the sender stays in the topic. ``respond`` is unused.
+    ``alive`` is false if the sender is leaving the topic. ``respond`` exists only for wire compatibility.
     """
 
     alive: bool
@@ -218,7 +218,7 @@ def stream_header(topic_id: TopicId) -> bytes:
 
 
 class SkippedFrame(NamedTuple):
-    """An oversize frame that was discarded. If it held a Gossip message, ``message_id`` is the claimed id."""
+    """A frame discarded as too large. ``message_id`` is unverified, and None for a non-Gossip message."""
 
     size: int
     message_id: MessageId | None
@@ -312,7 +312,7 @@ class FrameReader:
         return bodies
 
     def _update_limit(self) -> None:
-        """Refresh the topic's frame size limit, which can change if we join the topic mid-stream."""
+        """Re-read the frame size limit, because joining the stream's topic may have changed the limit."""
         if self._limit_of is not None and self.topic_id is not None:
             self._max_bytes = self._limit_of(self.topic_id)
 

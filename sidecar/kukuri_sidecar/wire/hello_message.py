@@ -24,24 +24,30 @@ _ANSWER = struct.Struct(">4sBBQq")
 
 
 class CopyStatus(IntEnum):
-    """Whether the sender has seen a second process with the receiver's endpoint id."""
+    """Warns the receiver if another process appears to be using the receiver's endpoint id."""
 
     NONE = 0
-    # The sender has several connections to the receiver's endpoint id. It does not know yet whether they all
-    # lead to the same process.
+    # The sender has several connections to that endpoint id, and is still checking whether they lead to
+    # different processes.
     CHECKING = 1
     SEEN = 2
 
 
 class HelloRequest(NamedTuple):
-    """Asks for the peer's wall-clock time and random process id. The answer echoes ``number`` (0-255)."""
+    """Asks for the peer's wall-clock time and for the random id that the peer chose at start-up.
+
+    ``number`` (0-255) is a request id, which the answer echoes.
+    """
 
     number: int
     copy: CopyStatus
 
 
 class HelloAnswer(NamedTuple):
-    """Reports the sender's random process id (``instance``) and wall-clock time. Neither is verified."""
+    """Answers a ``HelloRequest`` with the sender's wall-clock time and ``instance``, both unverified.
+
+    ``instance`` is chosen at random on start-up, so it distinguishes processes that share an endpoint id.
+    """
 
     number: int
     copy: CopyStatus
@@ -50,7 +56,7 @@ class HelloAnswer(NamedTuple):
 
 
 def encode_hello(message: HelloRequest | HelloAnswer) -> bytes:
-    """Return the encoded message."""
+    """Encode a ``HelloRequest`` or ``HelloAnswer`` as the payload of a QUIC DATAGRAM frame."""
     return (_ANSWER if isinstance(message, HelloAnswer) else _REQUEST).pack(_MAGIC, *message)
 
 

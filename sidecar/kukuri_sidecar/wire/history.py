@@ -11,8 +11,8 @@ from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.postcard import encode_bytes, read_bytes
 
 TIME_BYTES = 6
-# A history request lists the sequence number ranges that the requester already has. This many ranges fit into
-# one frame.
+# A history request lists the messages that the requester already has, as ranges of sequence numbers. This
+# limit on the ranges keeps the request within one frame.
 MAX_RANGES = 4_096
 # Limit on the messages in one response page. Verifying their signatures blocks the event loop for about 2 ms.
 MAX_PAGE_MESSAGES = 32
@@ -70,7 +70,10 @@ def time_of(position: bytes) -> int:
 
 
 def numbering_of(position: bytes) -> tuple[bytes, int]:
-    """Extract (author id followed by session id, sequence number) from a message's sort key."""
+    """Return (sender, sequence number) from a message's sort key.
+
+    The sender is the author's id followed by a session id, which changes when the author restarts.
+    """
     return position[TIME_BYTES:-4], int.from_bytes(position[-4:])
 
 

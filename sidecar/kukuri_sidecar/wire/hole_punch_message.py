@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.postcard import (
     read_u16,
 )
 
-# Limit on the addresses in one hole punching message. Our gossip peer data has the same limit.
+# A hole punching message carries at most this many addresses, the same number that we advertise by gossip.
 MAX_ADDRESSES = 8
 MAX_BYTES = 256
 _MAGIC = b"\xe1SW\x01"
@@ -34,7 +34,11 @@ _LEAST_ADDRESS_BYTES = 6
 
 
 class HolePunchMessage(NamedTuple):
-    """A hole punching request or answer. ``number`` (0-65535) names the attempt; addresses are unverified."""
+    """A request or answer that exchanges unverified addresses for hole punching.
+
+    ``number`` (0-65535) matches an answer to its request. ``seen`` is the receiver's address as observed by
+    the sender, or None while the connection is relayed.
+    """
 
     number: int
     is_answer: bool

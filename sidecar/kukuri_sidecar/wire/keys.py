@@ -20,8 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-# Size of the cache of validated endpoint ids (0.7 MB). It can hold the HyParView passive views of 64 topics
-# twice over.
+# We cache the public key validation of this many endpoint ids (0.7 MB). That is twice the number of peers in
+# the HyParView passive views of 64 topics.
 MAX_CHECKED_IDS = 4_096
 
 

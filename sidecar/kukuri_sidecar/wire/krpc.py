@@ -1,7 +1,7 @@
-"""Messages of the Mainline DHT as values: BEP 5 KRPC, with the fields of BEP 32, 42, 43, 44 and 51.
+"""Message types of the Mainline DHT: KRPC (BEP 5), with the extensions of BEP 32, 42, 43, 44 and 51.
 
-``krpc_encode`` turns them into datagrams, ``krpc_decode`` back. They are tuples for speed, so ``==`` ignores
-the class: match on the types.
+The codec is in ``krpc_encode`` and ``krpc_decode``. Messages are named tuples for speed. Two messages of
+different types can therefore compare equal, so check the type too.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MAX_TOKEN_BYTES = 64  # limit on a write token; bittorrent-dht uses 20 bytes, li
 class ErrorCode(IntEnum):
     """Error codes of BEP 5 and BEP 44. Unknown codes are kept as plain numbers."""
 
-    UNREADABLE = 0  # our decoder reports a malformed response with this code; it is never sent
+    UNREADABLE = 0  # Our decoder uses this code for a malformed response. The code is never sent.
     GENERIC = 201
     SERVER = 202
     PROTOCOL = 203
@@ -84,7 +84,7 @@ class AnnouncePeerQuery(NamedTuple):
 
 
 class Get(NamedTuple):
-    """Asks for the BEP 44 item at ``target``. The response omits the value unless it is newer than ``seq``.
+    """Asks for the BEP 44 item at ``target``. The value is returned only if the item's seq exceeds ``seq``.
 
     Our lookups of mutable items always set ``seq`` (0 if unknown).
 
@@ -99,7 +99,10 @@ class Get(NamedTuple):
 
 
 class PutMutableQuery(NamedTuple):
-    """Asks to store ``item``. If ``cas`` (compare-and-swap) is set, the stored item's seq must equal it."""
+    """Asks a DHT node to store ``item`` (BEP 44).
+
+    If ``cas`` (compare-and-swap) is set, the node replaces only an item with that sequence number.
+    """
 
     item: MutableItem
     token: bytes
@@ -133,13 +136,13 @@ Args: TypeAlias = (
 
 
 class Query(NamedTuple):
-    """A valid query."""
+    """A well-formed KRPC query. ``tid`` is the transaction id, which the response must echo."""
 
     tid: bytes
     sender_id: DhtNodeId
     args: Args
     read_only: bool = False
-    """The sender answers no queries and must not enter a routing table (BEP 43)."""
+    """If true, the sender answers no queries, so other nodes must not add it to routing tables (BEP 43)."""
     version: bytes | None = VERSION
 
 

@@ -53,12 +53,14 @@ from kukuri_sidecar.wire.dns_message import (
 )
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId, TopicId
 
-MAX_MESSAGE_BYTES = 1_472  # swarm-discovery's buffer size: the UDP payload of one Ethernet frame
-TTL_S = 120  # TTL of our records: the usual value for mDNS, also used by swarm-discovery
+# The largest UDP payload in one Ethernet frame. iroh's mDNS library, swarm-discovery, reads no more than
+# this.
+MAX_MESSAGE_BYTES = 1_472
+TTL_S = 120  # The TTL of our mDNS records. This is the usual value, which Rust iroh nodes also use.
 TAG_BYTES = 3
-# Limit on the topic hashes ("tags") in one mDNS record. In base64, this many fit into two TXT strings.
+# We advertise at most this many topic hashes over mDNS. Their base64 encoding fits into two TXT strings.
 MAX_TAGS = 120
-# Limit on the endpoint ids that one mDNS query looks up. We never dial more peers than this at once.
+# One mDNS query looks up at most this many endpoints, which is also our limit on concurrent dials.
 MAX_WANTED = 8
 # Every mDNS message about iroh nodes contains this label, so messages without it are dropped unparsed.
 MARK = b"\x07_irohv1"
@@ -137,7 +139,7 @@ def is_question(data: bytes) -> bool:
 
 
 def encode_record(record: LocalRecord) -> bytes:
-    """Encode the mDNS response that announces ``record``. It has room for 16 addresses and 120 topic tags."""
+    """Encode the mDNS response that announces ``record``. Up to 16 addresses and 120 topic hashes fit."""
     message = _Message()
     label = encode_base32(record.endpoint_id)
     owner = f"{label}.{_SERVICE}"
@@ -294,9 +296,9 @@ def _endpoint_id(owner: str) -> EndpointId | None:
 
 
 def _read_texts(texts: Sequence[bytes]) -> tuple[tuple[str, ...], tuple[bytes, ...] | None]:
-    """Parse TXT strings into (relay URLs, topic tags).
+    """Parse the TXT strings of an mDNS response into (relay URLs, topic hashes).
 
-    Only the first relay URL is kept. The tags are None if the record has no tag field.
+    Only the first relay URL is kept. The hashes are None if the endpoint does not advertise topics.
     """
     urls = (text.removeprefix(_RELAY_KEY) for text in texts if text.startswith(_RELAY_KEY))
     relay = next((url.decode("latin-1") for url in urls), "")

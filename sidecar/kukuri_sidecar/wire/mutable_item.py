@@ -67,8 +67,8 @@ def signable(seq: int, value: Encoded, salt: bytes = b"") -> bytes:
 def sign_item(secret: SecretKey, value: Encoded, seq: int, salt: bytes = b"") -> MutableItem:
     """Return the signed item.
 
-    Readers keep the item with the highest ``seq``, so it must increase whenever ``value`` changes. Raises
-    LocalProtocolError for more than 1,000 value bytes, more than 64 salt bytes or an invalid seq.
+    Readers keep the item with the highest ``seq``, so ``seq`` must increase whenever ``value`` changes.
+    Raises LocalProtocolError for more than 1,000 value bytes, more than 64 salt bytes or an invalid seq.
     """
     if len(value) > MAX_VALUE_BYTES or len(salt) > MAX_SALT_BYTES or not 0 <= seq <= MAX_SEQ:
         raise LocalProtocolError(f"no BEP 44 item: {len(value)=} {len(salt)=} {seq=}")

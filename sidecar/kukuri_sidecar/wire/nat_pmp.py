@@ -29,7 +29,7 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class ExternalAddress:
-    """The router's public address; None if it has none at the moment."""
+    """A NAT-PMP response with the router's public IP address. ``host`` is None if the router has none."""
 
     host: str | None
 
@@ -55,7 +55,7 @@ def encode_request(port: int, lifetime_s: int, wanted_port: int) -> bytes:
 
 
 def decode_response(data: bytes) -> Response:
-    """Parse an answer. Raises DecodeError("nat-pmp")."""
+    """Parse a NAT-PMP response. Raises DecodeError("nat-pmp") if it is malformed."""
     if len(data) < _HEAD.size:
         raise DecodeError("nat-pmp", len(data), "size")
     version, opcode, result, _ = _HEAD.unpack_from(data)

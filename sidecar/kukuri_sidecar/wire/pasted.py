@@ -9,9 +9,9 @@ import re
 
 from kukuri_sidecar.common_types import MAX_PEER_TEXT_CHARS
 
-# The body of a regex character class that matches invisible characters. It covers Unicode's
-# Default_Ignorable_Code_Point up to U+FFFF, plus the variation selectors beyond. Never change it, because
-# topic ids derived with ``fold_name`` depend on it.
+# The body of a regex character class for invisible characters: Unicode's Default_Ignorable_Code_Point up to
+# U+FFFF, and the supplementary variation selectors. Never change this set: ``fold_name`` strips it from topic
+# names before hashing, so topic ids would change.
 INVISIBLE = (
     "\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f"
     "\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufff8\U000e0100-\U000e01ef"
@@ -27,9 +27,10 @@ _PEER_OPTION = "(?i)(?:--|[\u2013\u2014])peer=?"
 
 
 def clean_address(text: str) -> str:
-    """Return ``text`` without white space, invisible characters, full-width forms and outer punctuation.
+    """Strip white space, invisible characters and surrounding punctuation from a pasted address.
 
-    Text longer than ``MAX_PEER_TEXT_CHARS`` is returned unchanged, and every parser refuses it.
+    Full-width characters become ASCII. Text longer than ``MAX_PEER_TEXT_CHARS`` is returned unchanged,
+    because the parsers reject it anyway.
     """
     if len(text) > MAX_PEER_TEXT_CHARS:
         return text

@@ -26,7 +26,10 @@ _MAP = struct.Struct("!12sB3xHH16s")
 
 @dataclass(frozen=True, slots=True)
 class PcpMapping:
-    """The router's answer. If ``result`` is not 0 (RFC 6887 section 7.4), the other fields are invalid."""
+    """A PCP MAP response.
+
+    A non-zero ``result`` is an error code (RFC 6887 section 7.4), and makes the other fields meaningless.
+    """
 
     result: int
     lifetime_s: int

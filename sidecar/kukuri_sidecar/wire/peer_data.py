@@ -38,10 +38,10 @@ class PeerData(NamedTuple):
 
 
 def encode_peer_data(relay_url: str | None, addrs: Iterable[SocketAddr], extension: bytes = b"") -> bytes:
-    """Return our peer data: at most 8 addresses and 256 bytes.
+    """Encode our addresses for the peer data field of gossip messages: at most 8 addresses and 256 bytes.
 
-    If not everything fits, the extension has priority, then the relay URL, then the addresses in the order
-    given. Raises LocalProtocolError for an extension of more than 32 bytes.
+    Space goes first to ``extension`` (opaque trailing bytes), then to the relay URL, then to ``addrs`` in
+    order. Raises LocalProtocolError if ``extension`` exceeds 32 bytes.
     """
     if len(extension) > MAX_EXTENSION_BYTES:
         raise LocalProtocolError(f"extension of {len(extension)} bytes")

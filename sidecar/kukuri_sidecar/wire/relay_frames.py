@@ -28,7 +28,7 @@ _CONTEXT_V3: Final = "iroh-relay handshake v3 challenge signature"
 
 
 class FrameType(IntEnum):
-    """The first byte of a frame: a QUIC varint, but all known types take one byte."""
+    """The type of a relay frame. It is encoded as a QUIC varint, which is one byte for every known type."""
 
     CHALLENGE = 0
     CLIENT_AUTH = 1
@@ -83,7 +83,10 @@ class Denied:
 
 @dataclass(frozen=True, slots=True)
 class Datagrams:
-    """Relayed datagrams. ``peer`` is the destination in frames to the relay, the source in frames from it."""
+    """A frame of relayed datagrams.
+
+    ``peer`` is the destination if a client sends the frame, and the source if the relay sends it.
+    """
 
     peer: EndpointId
     datagrams: tuple[bytes, ...]
@@ -171,7 +174,10 @@ def encode_datagram(peer: EndpointId, datagram: bytes) -> bytes:
 
 
 def forwarded(frame: bytes, sender: EndpointId) -> bytes:
-    """Turn a valid TO_RELAY frame into the TO_CLIENT frame for its receiver. Datagrams are not parsed."""
+    """Convert a client's valid TO_RELAY frame into the TO_CLIENT frame that the relay forwards.
+
+    The id of ``sender`` replaces the destination id. The payload is copied unchanged.
+    """
     return b"%c%b%b" % (frame[0] + 2, sender, frame[1 + ID_BYTES :])
 
 
@@ -191,7 +197,7 @@ def encode_pong(data: bytes) -> bytes:
 
 
 def encode_status(status: Status) -> bytes:
-    """Encode the frame in which a relay tells a client whether its connection is healthy."""
+    """Encode the frame in which a relay reports the health of a client's connection."""
     return bytes((FrameType.STATUS, status))
 
 

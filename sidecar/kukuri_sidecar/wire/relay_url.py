@@ -19,9 +19,10 @@ _UNESCAPED = "".join(one for one in string.punctuation if one not in '"<>`{}')
 
 
 def canonical_relay_url(url: str) -> str:
-    """Return ``scheme://host[:port]/[path/]``. Raises DecodeError.
+    """Normalise a relay URL to ``scheme://host[:port]/[path/]``. Raises DecodeError if it is invalid.
 
-    The host is in lower case and has no final dot. Default port, user, query and fragment are left out.
+    The host is lower-cased and loses any trailing dot. A default port, user info, query and fragment are
+    removed.
     """
     try:
         parts = urlsplit(url.replace("\\", "/"))

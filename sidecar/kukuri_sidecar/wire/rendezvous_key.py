@@ -34,7 +34,10 @@ def key_material(topic_id: TopicId, secret: bytes | None, epoch: int) -> bytes:
 
 
 def epochs_at(unix_s: float) -> list[int]:
-    """Return the infohash rotation period at ``unix_s``. Near a boundary, add the adjacent period."""
+    """Return the numbers of the six-hour periods whose infohashes are in use at ``unix_s``.
+
+    The current period comes first. Near a boundary, the adjacent period follows, to tolerate clock skew.
+    """
     epoch = int(unix_s // EPOCH_S)
     epochs = [epoch]
     if epoch and unix_s - epoch * EPOCH_S < EPOCH_OVERLAP_S:

@@ -20,17 +20,17 @@ from kukuri_sidecar.wire.keys import SecretKey, is_valid_endpoint_id
 from kukuri_sidecar.wire.mutable_item import MutableItem, sign_item
 from kukuri_sidecar.wire.rendezvous_key import key_material
 
-# Maximum number of topic members listed in the DHT item. A joining node contacts only this many peers per
-# attempt, and wastes an address lookup on each peer that has left.
+# The DHT item lists at most this many topic members. A longer list would not help: a joining node contacts
+# only this many peers per attempt, and each stale entry wastes an address lookup.
 MAX_MEMBERS = 4
 _CONTEXT = b"kukuri-sidecar/rendezvous/roster/1\x00"
 
 
 @dataclass(frozen=True, slots=True)
 class RosterKeys:
-    """The keys of a topic's member list in the DHT.
+    """The cryptographic keys for the DHT item that lists a topic's members.
 
-    ``owner`` signs the DHT item. The encryption key is derived from ``seed``.
+    ``owner`` is the signing key. The encryption key is derived from ``seed``.
     """
 
     owner: SecretKey
@@ -38,7 +38,7 @@ class RosterKeys:
 
 
 def roster_keys(topic_id: TopicId, secret: bytes | None, epoch: int) -> RosterKeys:
-    """Derive the keys that sign and encrypt a topic's member list. The keys change with each ``epoch``."""
+    """Derive the keys that sign and encrypt a topic's member list during the six-hour period ``epoch``."""
     seeds = hashlib.sha512(_CONTEXT + key_material(topic_id, secret, epoch)).digest()
     return RosterKeys(SecretKey(seeds[:32]), seeds[32:])
 

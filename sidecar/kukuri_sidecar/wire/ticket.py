@@ -26,8 +26,10 @@ TICKET_PREFIX = "endpoint"
 # Limit on a ticket's length, enough for 300 addresses. Two relays and 20 addresses take 800 characters.
 MAX_TICKET_CHARS = 4_096
 
-_VARIANT_1 = b"\x00"  # the only ticket variant in iroh-tickets 1.0.0 (src/endpoint.rs)
-_RELAY, _IP, _CUSTOM = range(3)  # the enum tags of iroh-base's TransportAddr, which also set its sort order
+# This version tag starts a ticket's payload. iroh-tickets 1.0.0 defines no other version (src/endpoint.rs).
+_VARIANT_1 = b"\x00"
+# The variant tags of iroh-base's TransportAddr enum. A ticket lists its addresses in this order.
+_RELAY, _IP, _CUSTOM = range(3)
 _HEX_CHARS = 2 * ID_BYTES
 # Every ticket has one of these prefixes. We use them to avoid mistaking a truncated ticket for a 52-character
 # base32 id.

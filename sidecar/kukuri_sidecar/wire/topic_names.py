@@ -14,7 +14,8 @@ _TRIMMED = (
     "\u2028\u2029\u202f\u205f\u3000"
     "\u200b\u2060\ufeff\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069"
 )
-# Matches ignorable characters, controls, tags, and any white space other than the ordinary space.
+# Matches characters that a user cannot see: zero-width, control and Unicode tag characters, and all white
+# space except U+0020.
 _UNSEEN = f"[{INVISIBLE}\x00-\x1f\x7f-\x9f\U000e0000-\U000e007f]|[^\\S ]"
 
 

@@ -56,7 +56,10 @@ class Slot:
 
 
 class TrackerRecord(NamedTuple):
-    """A topic member's DHT record. Its signature is valid, but its peers and hashes are only claims."""
+    """A DHT record that advertises a topic member.
+
+    The publisher's signature has been verified, but the listed peers and message hashes have not.
+    """
 
     publisher: EndpointId
     active_peers: tuple[EndpointId, ...] = ()
@@ -64,10 +67,10 @@ class TrackerRecord(NamedTuple):
 
 
 def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
-    """Derive a topic's keys for one minute (Unix seconds // 60). A ``secret`` of None is treated as empty.
+    """Derive the keys that sign and encrypt a topic's DHT records during ``minute`` (Unix seconds // 60).
 
-    Some keys hash the minute as little-endian and others as big-endian, to match the Rust crate
-    distributed-topic-tracker.
+    ``secret`` is None for a topic without a secret. The mixed byte order of ``minute`` is deliberate: it
+    matches the Rust crate distributed-topic-tracker.
     """
     little = minute.to_bytes(8, "little")
     proof = _sha512(secret or b"")
@@ -83,7 +86,10 @@ def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
 def sign_record(
     slot: Slot, publisher: SecretKey, peers: Sequence[EndpointId], hashes: Sequence[bytes]
 ) -> bytes:
-    """Encode and sign a record. Only the first five peers and the first five message hashes are included."""
+    """Encode and sign the DHT record that advertises ``publisher`` as a topic member.
+
+    The format has room for five peers and five message hashes. The rest are dropped.
+    """
     signed = _HEAD.pack(slot.topic_id, slot.minute, publisher.endpoint_id) + b"".join(
         b"".join(ids[:count]).ljust(ID_BYTES * count, b"\x00")
         for ids, count in ((peers, MAX_RECORD_PEERS), (hashes, MAX_MESSAGE_HASHES))
@@ -92,10 +98,10 @@ def sign_record(
 
 
 def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
-    """Parse and verify a decrypted record, skipping peers with invalid ids.
+    """Parse a decrypted DHT record and verify its signature. Invalid peer ids are skipped.
 
-    Other applications may store custom content in a record. If the content is too short, the result has no
-    peers and no hashes. Raises DecodeError("tracker_record") for a wrong topic, minute or signature.
+    Other applications may use a shorter body format, for which we return only the publisher. Raises
+    DecodeError("tracker_record") for a wrong topic, minute or signature.
     """
     if len(data) < _HEAD.size + SIGNATURE_BYTES:
         raise _bad(len(data), "too short")
@@ -128,7 +134,7 @@ def seal_record(slot: Slot, record: bytes, randomness: bytes) -> bytes:
 
 
 def open_record(slot: Slot, sealed: bytes) -> bytes:
-    """Reverse ``seal_record``. Raises DecodeError("tracker_record") if the slot's key cannot decrypt it."""
+    """Decrypt a DHT record with the key in ``slot``. Raises DecodeError("tracker_record") on failure."""
     if len(sealed) > MAX_VALUE_BYTES:
         raise _bad(MAX_VALUE_BYTES, "longer than a DHT item")
     if len(sealed) < _LENGTH.size + _KEY_BYTES:

@@ -50,7 +50,10 @@ def encode_search(target: str) -> bytes:
 
 
 def decode_search_answer(data: bytes, sender: str) -> str:
-    """Return the device description's URL. Raises DecodeError("ssdp") unless its host is ``sender``."""
+    """Parse an SSDP response and return the URL of the device description.
+
+    Raises DecodeError("ssdp") if the response is malformed or the URL's host is not ``sender``.
+    """
     if len(data) > MAX_ANSWER_BYTES:
         raise DecodeError("ssdp", MAX_ANSWER_BYTES, "size")
     first, *lines = data.decode("latin-1").split("\r\n")
@@ -102,7 +105,7 @@ def encode_call(service_type: str, action: str, arguments: Mapping[str, str]) ->
 
 
 def decode_host(data: bytes) -> str | None:
-    """Return the router's public address from an answer to GetExternalIPAddress; None if it has none."""
+    """Parse a GetExternalIPAddress response. Return the router's public IP, or None if none is valid."""
     try:
         host = ipaddress.IPv4Address(_value(data, "NewExternalIPAddress"))
     except (DecodeError, ValueError):

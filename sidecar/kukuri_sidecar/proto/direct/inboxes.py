@@ -20,15 +20,19 @@ _LinkT = TypeVar("_LinkT")
 
 
 class PeerInbox(Generic[_LinkT]):
-    """One peer's waiting messages, each with the link for its receipt, and the ids already delivered."""
+    """Queues the direct messages from one peer, and remembers delivered ids to detect duplicates.
+
+    Each message is queued with the connection on which it must be acknowledged.
+    """
 
     def __init__(self, epoch: int) -> None:
         self.epoch = epoch
         self.queue: deque[tuple[DirectMessage, _LinkT]] = deque()
-        self.delivered: dict[str, int] = {}  # Key: message id, oldest first. Value: hash of the payload.
+        # The payload hashes of recently delivered messages, by message id. They serve to detect duplicates.
+        self.delivered: dict[str, int] = {}
 
     def objection(self, message: DirectMessage) -> DirectStatus | None:
-        """Return why the application must not get the message, or None if it should."""
+        """Return the reason to reject ``message``, or None if it can be delivered to the application."""
         known = self.delivered.get(message.message_id)
         if known is not None:
             return DirectStatus.DUPLICATE if known == hash(message.payload) else DirectStatus.ID_REUSED
@@ -38,7 +42,10 @@ class PeerInbox(Generic[_LinkT]):
 
 
 class PeerInboxes(Generic[_LinkT]):
-    """The inboxes of all peers. ``idle`` holds those of disconnected peers, oldest first."""
+    """Holds one queue of received direct messages per peer.
+
+    When a peer disconnects, its inbox moves from ``active`` to ``idle``, where the oldest is evicted first.
+    """
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
@@ -48,14 +55,14 @@ class PeerInboxes(Generic[_LinkT]):
         self.queued_bytes = 0
 
     def open(self, peer: EndpointId) -> PeerInbox[_LinkT]:
-        """Return the peer's inbox, creating it if needed. It cannot be evicted until ``close`` is called."""
+        """Return the peer's inbox, creating it if needed. The inbox is safe from eviction until ``close``."""
         if peer not in self.active:
             kept = self.idle.pop(peer, None)
             self.active[peer] = kept or PeerInbox(self._rng.getrandbits(64))
         return self.active[peer]
 
     def close(self, peer: EndpointId) -> None:
-        """Allow the peer's inbox to be evicted. Does nothing while the inbox has waiting messages."""
+        """Mark a disconnected peer's inbox as evictable, unless the inbox still has queued messages."""
         if peer in self.active and not self.active[peer].queue:
             self.idle[peer] = self.active.pop(peer)
             if len(self.idle) > MAX_IDLE_INBOXES:
@@ -72,7 +79,7 @@ class PeerInboxes(Generic[_LinkT]):
         return True
 
     def pop(self, inbox: PeerInbox[_LinkT], status: DirectStatus) -> tuple[DirectMessage, _LinkT]:
-        """Remove and return the oldest message, and remember its id if it was delivered."""
+        """Remove and return the oldest message. If it was delivered, record its id to detect duplicates."""
         message, link = inbox.queue.popleft()
         self.queued -= 1
         self.queued_bytes -= len(message.payload)

@@ -1,8 +1,12 @@
 """Limits on received direct messages."""
 
-# A sender runs at most 32 requests at a time, and may send each message again after a reconnect.
+# Limit on the queued messages from one peer. A sender has at most 32 messages in flight, and a reconnect can
+# duplicate each of them.
 MAX_QUEUED_PER_PEER = 64
-MAX_QUEUED = 1024  # At most this many messages from all peers wait for the application.
-MAX_QUEUED_BYTES = 4 << 20  # The waiting payloads are limited to half the size of the event queue.
+MAX_QUEUED = 1024  # Limit on the messages awaiting delivery to the application, summed over all peers.
+# Limit on the total size of queued payloads. It is half the capacity of the application's event queue.
+MAX_QUEUED_BYTES = 4 << 20
 MAX_IDS = 256  # To detect duplicates, we remember the ids of this many delivered messages per peer.
-MAX_IDLE_INBOXES = 256  # We keep the message ids of this many disconnected peers.
+# We remember the delivered message ids of this many disconnected peers, to detect duplicates if they
+# reconnect.
+MAX_IDLE_INBOXES = 256

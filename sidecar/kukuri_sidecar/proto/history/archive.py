@@ -17,15 +17,16 @@ from kukuri_sidecar.wire.history import (
 )
 
 MS_PER_HOUR = 3_600_000
-TOMBSTONE = b""  # An evicted message keeps its sort key, with this marker as its content.
+# This placeholder replaces an evicted message, so that we still recognise duplicates of that message.
+TOMBSTONE = b""
 
 
 class Archive:
-    """Keeps the newest messages within its limits, and recognises messages that it has seen before.
+    """Stores a topic's newest messages, up to ``limits``, and detects duplicates.
 
-    An evicted message leaves a tombstone until the message is ``live_ms`` old, to detect duplicates for as
-    long as gossip may deliver them. The newest tombstone never expires, so that older messages are not stored
-    or requested again.
+    Gossip may deliver a message again until it is ``live_ms`` old, so an evicted message leaves a tombstone
+    until then. The newest tombstone never expires, because it stops us from fetching or storing older
+    messages again.
     """
 
     def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -40,7 +41,10 @@ class Archive:
         return len(self._kept)
 
     def add(self, position: bytes, content: bytes, wall_ms: int) -> bool:
-        """Store a verified message, unless it is too old; return False if it was seen before."""
+        """Store a verified message under the sort key ``position``. Return False only for a duplicate.
+
+        A message that is too old to keep is discarded, but still counts as new.
+        """
         if position in self.rows:
             return False
         if self.tombstones and position < self.tombstones[-1]:
@@ -65,28 +69,32 @@ class Archive:
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # Tombstones lie in the future after our clock is set back. Drop them, because ``add`` rejects every
-        # message that is older than the newest tombstone.
+        # If our clock was set back, some tombstones have future timestamps. Drop those tombstones, or ``add``
+        # would discard every current message as too old.
         while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
             del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
             del self.rows[tombstones.pop(0)]
 
     def floor(self, wall_ms: int) -> bytes:
-        """Return the sort key at or below which a message is too old to be stored."""
+        """Return the retention cutoff. Only messages with a greater sort key are new enough to be stored."""
         oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
         return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
 
     def newest_first(self, before: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (sort key, signed message) pairs, newest first, starting below ``before`` if it is set."""
+        """Yield (sort key, signed message) pairs, newest first.
+
+        If ``before`` is given, yield only the messages with a smaller sort key.
+        """
         end = len(self._kept) if before is None else bisect_left(self._kept, before)
         for position in reversed(self._kept[:end]):
             yield position, self.rows[position]
 
     def ranges(self) -> tuple[SeqRange, ...]:
-        """Return the stored messages as (session, first sequence number, last sequence number) ranges.
+        """Summarise the stored messages, so that a neighbour can skip them when it sends us history.
 
-        The list is cut off at ``MAX_RANGES``, so a neighbour may resend messages from the omitted ranges.
+        Each range is (author id + session id, first sequence number, last sequence number). At most
+        ``MAX_RANGES`` ranges are returned, so the neighbour may still send some duplicates.
         """
         ranges: list[SeqRange] = []
         for session, seq in sorted(map(numbering_of, self._kept)):

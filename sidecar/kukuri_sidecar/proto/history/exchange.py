@@ -1,8 +1,8 @@
 """Decides when to offer, request and send the history of one topic.
 
-An offer tells a neighbour that we store past messages. We send one to each new neighbour, and repeat it after
-fetching new messages from another peer. When we receive offers, we request history from one neighbour at a
-time, so that each message is transferred once.
+An offer tells a neighbour that we store past messages. We send an offer to each new neighbour, and again
+after fetching new messages from another peer. When we receive offers, we request history from one neighbour
+at a time, so that each message is transferred once.
 """
 
 from __future__ import annotations
@@ -19,8 +19,12 @@ from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-PAGE_BYTES = 3_500  # Pages are small, so that a live message never waits behind more than three packets.
-REPEAT_S = 1.0  # Minimum time between two history offers, requests or responses to one neighbour.
+# History responses are split into pages of this size, so that new gossip messages never queue behind more
+# than three packets of history.
+PAGE_BYTES = 3_500
+# This minimum interval rate-limits the history announcements, requests and responses that we send to a
+# neighbour.
+REPEAT_S = 1.0
 # We request history from each neighbour at this interval, to recover messages that gossip missed.
 REFRESH_S = 300.0
 SILENCE_S = 5.0  # A history request may be retried after this long without a response.
@@ -28,14 +32,14 @@ SILENCE_S = 5.0  # A history request may be retried after this long without a re
 
 @dataclass(slots=True)
 class _Partner:
-    """The state of the history sync with one neighbour. A deadline of ``inf`` means not scheduled."""
+    """Tracks the exchange of past messages with one neighbour. Unscheduled actions have the time ``inf``."""
 
     offer_at: float
     request_at: float = inf
     requested_at: float = -inf
     fetch: Fetch | None = None
-    # ``request`` is the neighbour's request that we are serving. ``unsent`` holds the archive keys of the
-    # messages still to send, and is None until the first page is built.
+    # ``request`` is the history request that we are answering, or None. ``unsent`` lists the keys of the
+    # messages still to send, or is None if the response has not started.
     request: HistoryRequest | None = None
     unsent: deque[bytes] | None = None
     answered_at: float = -inf
@@ -59,7 +63,7 @@ class HistoryExchange:
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Start or restart the history sync with ``peer``. We first tell it that we store past messages."""
+        """Start or restart the history sync with ``peer``, by announcing that we store past messages."""
         self.partners[peer] = _Partner(offer_at=now)
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -72,9 +76,10 @@ class HistoryExchange:
             partner.request_at = min(partner.request_at, max(now, partner.requested_at + REPEAT_S))
 
     def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
-        """Start serving ``request`` in place of any earlier request from this neighbour.
+        """Start answering the history request of ``peer``, abandoning any earlier request from that peer.
 
-        A request shows that the neighbour keeps history, so we also schedule our own request if we have none.
+        Only peers that store history send requests. We therefore request history from ``peer`` in turn,
+        unless that is already scheduled.
         """
         if partner := self.partners.get(peer):
             partner.request, partner.unsent = request, None
@@ -84,7 +89,10 @@ class HistoryExchange:
     def on_page(
         self, peer: EndpointId, page: HistoryPage, now: float, wall_ms: int
     ) -> list[tuple[Envelope, bytes]]:
-        """Store the page's messages and return the new ones. Raises DecodeError if the page is invalid."""
+        """Store the messages in one page of a history response, and return those that are new to us.
+
+        An unsolicited page is ignored. Raises DecodeError if the page is invalid.
+        """
         partner = self.partners.get(peer)
         if partner is None or partner.fetch is None or partner.fetch.request.number != page.number:
             return []
@@ -103,16 +111,17 @@ class HistoryExchange:
         return fresh
 
     def deadline(self) -> float:
-        """Return when ``poll`` should next run. A send that is blocked by congestion stays overdue."""
+        """Return when ``poll`` should next run. The time stays in the past while congestion blocks a send."""
         times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
         return min(times, default=inf)
 
     def poll(
         self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
     ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
-        """Yield (neighbour, message) for each message that is due, if ``may_send`` allows it.
+        """Yield (neighbour, message) for each history request or response page that is due.
 
-        A message of None tells the caller to announce that we have history.
+        (neighbour, None) asks the caller to tell that neighbour that we store past messages. A neighbour is
+        skipped while ``may_send(neighbour)`` is false.
         """
         # Visit the neighbours in order of their request deadlines, so that none is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):

@@ -7,15 +7,15 @@ from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelo
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
 
 PATIENCE_S = 1.5  # If a history response stalls for this long, we also ask the next neighbour.
-# Each time this many bytes of a response arrive, its deadline is extended by one second.
+# A history response that arrives more slowly than this eventually counts as stalled.
 SLOW_BYTES_PER_S = 32_768
 
 
 class Fetch:
-    """Validates the responses to one history request.
+    """Validates the responses to one request for a topic's past messages.
 
-    Responses are checked only against the bounds in the request, so clock skew cannot make an honest
-    neighbour fail validation.
+    Timestamps are compared with the requested time range, not with our clock. Clock skew therefore cannot
+    invalidate an honest response.
     """
 
     def __init__(self, request: HistoryRequest, now: float) -> None:

@@ -14,7 +14,7 @@ MAX_TOMBSTONES = 10_000
 
 
 class HistoryLimits(Struct, frozen=True):
-    """The application's limits for one topic; the oldest messages are evicted first."""
+    """Retention limits for one topic's message history. Exceeding a limit evicts the oldest messages."""
 
     hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]
     max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES)]

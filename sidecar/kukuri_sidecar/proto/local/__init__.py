@@ -2,6 +2,6 @@
 
 This package does no I/O. ``wire.local_record`` has the message format.
 
-Besides our addresses, we publish an opaque tag for each topic. Only that topic's members can recognize it. A
+Besides our addresses, we publish an opaque tag for each topic. Only that topic's members recognize the tag. A
 query can also ask for specific endpoints, again by opaque tags, and those endpoints answer at once.
 """

@@ -10,7 +10,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.local_record import LocalRecord
 
 MAX_PEERS = 64
-MAX_PER_SENDER = 8  # Limit on endpoints per IP address; one machine may run several sidecars.
+# Limit on the cached endpoints per source IP address. It exceeds 1 because a machine may run several nodes.
+MAX_PER_SENDER = 8
 
 
 @dataclass(slots=True)
@@ -37,7 +38,7 @@ class Cache:
         return {"local_peers": (len(self), MAX_PEERS)}
 
     def get(self, endpoint_id: EndpointId) -> LocalRecord | None:
-        """Return the latest record of the endpoint."""
+        """Return the endpoint's latest mDNS record, or None if the cache has none."""
         entry = self._entries.get(endpoint_id)
         return entry.record if entry else None
 

@@ -32,14 +32,15 @@ from kukuri_sidecar.wire.local_record import (
 )
 
 TAU_S = 0.7  # Initial query interval, as in ``Discoverer::new_interactive`` of the swarm-discovery crate.
-# Once this many nodes have answered a query, the others stay silent (swarm-discovery's ``ceil(tau * phi)``).
+# A node suppresses its mDNS answer once this many other nodes have answered the same query. The Rust crate
+# swarm-discovery uses the same threshold.
 ENOUGH_ANSWERS = 2
 # Nodes spread their mDNS answers with random delays. About ``ENOUGH_ANSWERS`` answers fall into each interval
 # of this length (swarm-discovery's RESPONSE_DELAY).
 ANSWER_DELAY_S = 0.1
 LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
-# After answering a query, a node adds a delay to its next answer so that other nodes get a turn. That delay
-# is at most this multiple of ``ANSWER_DELAY_S``.
+# A node that has just answered an mDNS query delays its next answer, so that other nodes get a turn. The
+# extra delay is at most ``MAX_EXTRA_DELAYS * ANSWER_DELAY_S``.
 MAX_EXTRA_DELAYS = 10
 # An unanswered initial mDNS query is repeated after this long. iroh nodes normally answer within 0.1 s.
 REPEAT_S = 0.25
@@ -67,17 +68,18 @@ class AnnounceRecord(Struct, frozen=True):
 
 
 class Look(Struct, frozen=True):
-    """Requests an mDNS query soon and resets the query backoff.
+    """Tells the state machine to send an mDNS query soon and to reset the query backoff.
 
-    Use it to look up an endpoint, or after a network change.
+    Send this event to look up an endpoint, or after a network change.
     """
 
-    # The endpoint to look up. If it runs our implementation, it answers even if other nodes already have.
+    # The endpoint to look up, or None for a general query. The query asks this endpoint to answer even if
+    # other nodes answer first. Rust iroh nodes ignore that request.
     wanted: EndpointId | None = None
 
 
 class Introduce(Struct, frozen=True):
-    """Announce our mDNS record without waiting for a query, because a new node may need it."""
+    """Tells the state machine to multicast our mDNS record unasked, so that a new node learns of us."""
 
 
 class SendMulticast(Struct, frozen=True):
@@ -126,7 +128,8 @@ class LocalCore:
         self._own_id = own_id
         self._rng = rng
         self._rate = TokenBucket(MESSAGES_PER_S, MESSAGES_BURST)
-        self._answer: bytes | None = None  # Our encoded record, with which we answer queries.
+        # Our encoded mDNS response, or None while we are not advertising ourselves.
+        self._answer: bytes | None = None
         self._pause_s = TAU_S
         self._asked_at = self._announced_at = -inf
         self._ask_at = -inf  # Our next query is due at this time. A query from another node postpones it.
@@ -188,7 +191,7 @@ class LocalCore:
         if now >= self._ask_at:
             out.append(self._ask(now))
             self._ask_at = inf
-            # The first query of a backoff sequence is repeated soon if nobody answers.
+            # If the query interval has not backed off yet, schedule a quick retry in case nobody answers.
             if self._pause_s == TAU_S:
                 self._repeat_at = now + REPEAT_S
                 self._heard.clear()
@@ -198,7 +201,7 @@ class LocalCore:
                 # Do not answer our own query, because we have just announced our record. A needless answer
                 # from us could make another node suppress its answer.
                 self._finish_query(now)
-        # The record lifetime shrinks with the size of the cache, so one expiry can trigger further expiries.
+        # Loop, because records expire sooner in a smaller cache: removing one record can expire others.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
@@ -290,9 +293,10 @@ class LocalCore:
         self._pause_s = min(REST_S, 2 * self._pause_s)
 
     def _life_s(self) -> float:
-        """Return the lifetime of a cached record: three times the expected gap between a node's answers.
+        """Return how long a cached mDNS record stays valid, which is at least ``TTL_S``.
 
-        The lifetime is at least ``TTL_S``.
+        Nodes take turns answering queries, so each node answers less often on a larger network. A record
+        lasts for three of the expected intervals between one node's answers.
         """
         return max(TTL_S, 3 * REST_S * (len(self.cache) + 1) / ENOUGH_ANSWERS)
 

@@ -59,12 +59,12 @@ class RelayClient:
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
         self.undecodable = 0
-        # The relay URL to sign during authentication. The caller sets it only for protocol version 3.
+        # In relay protocol version 3, our authentication signature also covers this URL. None in version 2.
         self.signed_url: str | None = None
         self._secret = secret
         self._rng = rng
         self._due = now + HANDSHAKE_S
-        self._ping: bytes | None = None  # payload of the ping that still awaits its pong
+        self._ping: bytes | None = None  # The payload of our unanswered ping; None if there is none.
         self._pinged_at = now
         self._restart_s: float | None = None
 
