@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from kukuri_client.source_install import source_command
+
 PROGRAM = "kukuri-sidecar.exe" if sys.platform == "win32" else "kukuri-sidecar"
 BUNDLED = Path(__file__).parent / "sidecar" / PROGRAM
 FROZEN = b"MEI\x0c\x0b\x0a\x0b\x0e"  # PyInstaller's mark at the end of what it makes
@@ -21,6 +23,8 @@ def find_sidecar() -> str:
         raise FileNotFoundError(f"KUKURI_SIDECAR_BIN: no program at {named}")
     if BUNDLED.is_file():
         return str(BUNDLED)
+    if command := source_command():
+        return str(command)
     for folder in os.get_exec_path():
         found = Path(folder, PROGRAM)
         if folder and found.is_file() and os.access(found, os.R_OK | os.X_OK) and is_frozen(found):
