@@ -1,7 +1,8 @@
 # Everything a person or CI runs. Set-up happens by itself; `make` alone lists the commands.
 SHELL := /bin/sh
 VENV := .venv
-PY := $(VENV)/bin/python
+BIN := $(VENV)/$(if $(filter Windows_NT,$(OS)),Scripts,bin)
+PY := $(BIN)/python
 MEET := 500 or merge or only_who_knows_the_secret or another_secret
 BINARY := dist/kukuri-sidecar/kukuri-sidecar
 ONE_FILE := .cache/one-file/dist/kukuri-sidecar
@@ -15,7 +16,11 @@ APP_SOURCES := $(shell git ls-files host-example/Cargo.lock 'host-example/tauri*
 WORKERS ?= 6
 # A file stays with one worker, so what its fixtures build is built once. A test that hangs prints its stack and ends the run.
 BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0 -o faulthandler_timeout=590
-NOT_QUICK := adversary app bench compat e2e interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
+NOT_QUICK := adversary app bench compat e2e install interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
+# These tests read /proc.
+NOT_QUICK += $(if $(filter Linux,$(shell uname)),,proto/quic/test_bounded.py rpc/test_exit.py rpc/test_start.py)
+# These tests need fcntl or POSIX signals.
+NOT_QUICK += $(if $(filter Windows_NT,$(OS)),fuzz rpc/test_bad_hosts.py rpc/test_lifetime.py test_produced.py)
 export PYTHONPATH := sidecar
 # Sidecars refuse public relays and resolvers, except in the two commands that are meant for the internet.
 export KUKURI_TEST_GUARD := 1
@@ -79,8 +84,8 @@ host-example/tauri/node_modules/.package-lock.json: host-example/tauri/package-l
 test: CHOSEN = not interop and not slow $(if $(ARGS),,and not long)
 test: ##* the tests that need no Rust, without the longest simulations
 test-all: CHOSEN = not interop and not slow
-test-all: released ## [WORKERS=6] [ARGS=tests/sim]: make test, the longest simulations, and meetings with the released sidecar
-test test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready
+test-all: released .cache/runtimes/.ready ## [WORKERS=6] [ARGS=tests/sim]: make test, the longest simulations, and meetings with the released sidecar
+test test-all: setup $(BINARY) .cache/iroh-wheels/.ready .cache/debian/.ready .cache/installers/.ready
 	@build/need.sh node
 ifdef ARGS
 	$(PY) -m pytest -m "$(CHOSEN)" $(ARGS)
@@ -99,11 +104,11 @@ released: setup ## unpack and set up the released commit in .cache/released, for
 	@PYTHONPATH=tests $(PY) -m peers.released
 
 check: setup ##* format, lint, types, import rules, schema drift, dead links
-	$(VENV)/bin/ruff format --check .
-	$(VENV)/bin/ruff check .
+	$(BIN)/ruff format --check .
+	$(BIN)/ruff check .
 	@# Each system has a cache of its own: one for all would be thrown away at every run.
-	printf '%s\n' linux win32 darwin | xargs -P 3 -I SYSTEM $(VENV)/bin/mypy --platform SYSTEM --cache-dir .mypy_cache/SYSTEM
-	$(VENV)/bin/lint-imports --no-logo
+	printf '%s\n' linux win32 darwin | xargs -P 3 -I SYSTEM $(BIN)/mypy --platform SYSTEM --cache-dir .mypy_cache/SYSTEM
+	$(BIN)/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/check_docs.py
 
@@ -122,12 +127,23 @@ $(BINARY): $(VENV)/.ready $(SOURCES)
 	@touch $@
 
 $(ONE_FILE): $(BINARY)
+	@echo "freezing the one-file program ..."
 	@$(FREEZE) --workpath .cache/one-file --distpath $(@D) -- --one-file
 	@touch $@
 
-packages: $(or $(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ##* [PLATFORMS="linux-64 win-64"]: what app developers install: npm packages, wheels, archives, one-file program, SHA256SUMS
-	@$(PY) build/packages.py dist/packages $(or $(PLATFORMS:%=dist/%/kukuri-sidecar),dist/kukuri-sidecar --one-file $(ONE_FILE)) --archive
-	@cat dist/packages/SHA256SUMS
+# FROZEN=folder packs a program that is already frozen, for npm and pip only. That needs no .venv.
+FROZEN :=
+PACKER := $(if $(FROZEN),$(or $(PYTHON),python3),$(PY))
+packages: $(or $(FROZEN),$(PLATFORMS:%=dist/%/start),$(BINARY) $(ONE_FILE)) ##* [PLATFORMS="linux-64 win-64"]: what app developers install: npm packages, wheels, archives, one-file program, SHA256SUMS
+	@$(PACKER) build/packages.py dist/packages $(or $(FROZEN),$(or $(PLATFORMS:%=dist/%/kukuri-sidecar),dist/kukuri-sidecar --one-file $(ONE_FILE)) --archive)
+
+npm-folder: $(or $(FROZEN),$(BINARY)) ## client and program in dist/npm; npm runs this when it installs from a folder or from git
+	@$(PACKER) build/npm_folder.py dist/npm $(or $(FROZEN),$(dir $(BINARY)))
+
+publish: PLATFORMS := linux-64 linux-aarch64 win-64
+publish: setup ## [PLATFORMS=linux-64]: upload the packages to npm and PyPI (maintainer; docs/releasing.md)
+	@$(MAKE) --silent $(PLATFORMS:%=dist/%/start)
+	build/publish.sh $(PLATFORMS:%=dist/%/kukuri-sidecar)
 
 dist/%/start: $(VENV)/.ready $(SOURCES)
 	build/freeze_for.sh $*
@@ -141,8 +157,8 @@ schema: setup ## write rpc-schema/ from the code
 	$(PY) -m kukuri_sidecar schema
 
 format: setup ##* let ruff format and mend
-	$(VENV)/bin/ruff format .
-	$(VENV)/bin/ruff check --fix .
+	$(BIN)/ruff format .
+	$(BIN)/ruff check --fix .
 
 bench-rpc: $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit times of the frozen binary beside their targets
 	$(PY) tests/bench/rpc.py $(BINARY) $(ARGS)
@@ -252,6 +268,14 @@ sim-dht: setup ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core at sca
 
 .cache/debian/.ready: tests/lab/fetch_debian.sh
 	@tests/lab/fetch_debian.sh $(@D) && touch $@ || echo "tests with a real router will be skipped"
+
+.cache/installers/.ready: tests/install/fetch_installers.sh $(wildcard tests/install/tools/*lock*) $(VENV)/.ready
+	@$< $(@D)
+	@touch $@
+
+.cache/runtimes/.ready: tests/install/fetch_runtimes.sh $(VENV)/.ready
+	@$< $(@D)
+	@touch $@
 
 .cache/pypy/pypy3: tests/fuzz/fetch_pypy.sh
 	@$< $(@D) || echo "parsers will be fuzzed on CPython, at a fifth of the speed"

@@ -1,6 +1,6 @@
 """Make what app developers install out of frozen programs: `make packages`.
 
-    python build/packages.py dist/packages dist/kukuri-sidecar... [--archive] [--one-file PROGRAM]
+    python build/packages.py OUT FROZEN_FOLDER... [--archive] [--one-file PROGRAM] [--registry]
 
 Writes the npm package and the one for pages in Tauri; for each program a platform package for npm, a wheel
 and with ``--archive`` a tar.xz or zip; with ``--one-file`` a copy named for Tauri's externalBin; at last
@@ -15,6 +15,7 @@ import hashlib
 import io
 import json
 import re
+import shlex
 import shutil
 import struct
 import sys
@@ -28,7 +29,8 @@ from pathlib import Path
 ROOT = Path(__file__).parents[1]
 NODE, PYTHON = ROOT / "packages" / "node", ROOT / "packages" / "python"
 TAURI_PAGE = ROOT / "host-example" / "tauri-plugin-kukuri" / "guest-js"
-VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+VERSION = PROJECT["version"]
 TIME = 315_532_800  # 1980, the first year that a zip file can hold
 EXECUTABLE, PLAIN = 0o755, 0o644
 
@@ -41,6 +43,10 @@ class Target:
     npm_os: str
     npm_cpu: str
     wheel: str  # {} is the oldest system that it runs on: a glibc, a macOS
+
+    @property
+    def npm_name(self) -> str:
+        return f"kukuri-sidecar-{self.npm_os}-{self.npm_cpu}"
 
 
 TARGETS = {  # by the format of its programs and the number that this has for the processor
@@ -70,38 +76,57 @@ def main() -> None:
     parser.add_argument("programs", type=Path, nargs="+", help="folders of frozen builds")
     parser.add_argument("--archive", action="store_true")
     parser.add_argument("--one-file", type=Path)
+    parser.add_argument("--registry", action="store_true", help="the packages are going to be published")
     arguments = parser.parse_args()
-    version, out = VERSION, arguments.out
+    version, out = VERSION, arguments.out.resolve()
     one_file = target_of(arguments.one_file.read_bytes()) if arguments.one_file else None
     if one_file and one_file.npm_os == "win32":
         parser.error("--one-file: on Windows it outlives whoever kills it")
     shutil.rmtree(out, ignore_errors=True)
     out.mkdir(parents=True)
 
-    write_tar(out / f"kukuri-sidecar-{version}.tgz", npm_sources(NODE, node_client(version)))
+    programs = dict(map(read_program, arguments.programs))
+    client = out / f"kukuri-sidecar-{version}.tgz"
+    write_tar(client, npm_sources(NODE, node_client(version, list(programs), arguments.registry)))
     write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))
-    for folder in arguments.programs:
-        write_program(out, version, list(read(folder)), arguments.archive)
+    advice = [f"\nThe packages and their SHA256SUMS are in {out}"]
+    for target, program in programs.items():
+        platform = out / f"{target.npm_name}-{version}.tgz"
+        write_tar(platform, node_program(version, target, without_links(program)))
+        wheel = write_wheel(out, version, target, without_links(program))
+        if arguments.archive:
+            write_archive(out, version, target, program)
+        advice.append(f"In your project, on {target.triple}, type one of:")
+        advice += [
+            f"  {command} {shlex.join(file.as_posix() for file in files)}"
+            for command, *files in (
+                ("npm install", client, platform),
+                ("yarn add", client, platform),
+                ("pip install", wheel),
+            )
+        ]
     if one_file:
         shutil.copy(arguments.one_file, out / f"kukuri-sidecar-{one_file.triple}")
     sums = [
         f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n" for path in sorted(out.iterdir())
     ]
     (out / "SHA256SUMS").write_text("".join(sums))
+    print(*advice, sep="\n")
 
 
-def write_program(out: Path, version: str, program: list[Entry], archive: bool) -> None:
-    target = target_of(next(entry.data for entry in program if entry.name == executable(program)))
-    name = f"kukuri-sidecar-{target.npm_os}-{target.npm_cpu}"
-    write_tar(out / f"{name}-{version}.tgz", node_program(name, version, target, without_links(program)))
-    write_wheel(out, version, target, without_links(program))
-    if archive:
-        folder = f"kukuri-sidecar-{version}-{target.triple}"
-        entries = [replace(entry, name=f"{folder}/{entry.name}") for entry in program]
-        if target.npm_os == "win32":  # Windows 10 itself unpacks no xz
-            write_zip(out / f"{folder}.zip", entries)
-        else:
-            write_tar(out / f"{folder}.tar.xz", entries)
+def write_archive(out: Path, version: str, target: Target, program: list[Entry]) -> None:
+    folder = f"kukuri-sidecar-{version}-{target.triple}"
+    entries = [replace(entry, name=f"{folder}/{entry.name}") for entry in program]
+    if target.npm_os == "win32":  # Windows 10 itself unpacks no xz
+        write_zip(out / f"{folder}.zip", entries)
+    else:
+        write_tar(out / f"{folder}.tar.xz", entries)
+
+
+def read_program(folder: Path) -> tuple[Target, list[Entry]]:
+    """Return the platform and the files of a frozen build."""
+    program = list(read(folder))
+    return target_of((folder / executable(program)).read_bytes()), program
 
 
 def read(folder: Path) -> Iterator[Entry]:
@@ -144,20 +169,31 @@ def npm_sources(folder: Path, changes: dict[str, object]) -> Iterator[Entry]:
     yield Entry("package/package.json", json.dumps(about, indent=2).encode())
     yield Entry("package/LICENSE", (ROOT / "LICENSE").read_bytes())
     for path in sorted(folder.iterdir()):
-        if path.suffix in (".mjs", ".mts", ".ts", ".md"):
+        if path.suffix in (".mjs", ".cjs", ".mts", ".cts", ".ts", ".md"):
             yield Entry(
                 f"package/{path.name}", path.read_bytes(), EXECUTABLE if path.stem == "command" else PLAIN
             )
 
 
-def node_client(version: str) -> dict[str, object]:
-    platforms = sorted(f"kukuri-sidecar-{target.npm_os}-{target.npm_cpu}" for target in TARGETS.values())
-    return {"version": version, "optionalDependencies": dict.fromkeys(platforms, version)}
+def node_client(version: str, built: list[Target], for_registry: bool) -> dict[str, object]:
+    """Return the fields of the client's package.json that depend on the build.
+
+    Yarn fails if an optional dependency is not in the registry. Unpublished platform packages are therefore
+    optional peers, which no package manager downloads.
+    """
+    if for_registry:
+        return {"version": version, "optionalDependencies": {target.npm_name: version for target in built}}
+    names = [target.npm_name for target in TARGETS.values()]
+    return {
+        "version": version,
+        "peerDependencies": dict.fromkeys(names, version),
+        "peerDependenciesMeta": {name: {"optional": True} for name in names},
+    }
 
 
-def node_program(name: str, version: str, target: Target, program: list[Entry]) -> Iterator[Entry]:
+def node_program(version: str, target: Target, program: list[Entry]) -> Iterator[Entry]:
     about = {
-        "name": name,
+        "name": target.npm_name,
         "version": version,
         "description": f"The program of kukuri-sidecar for {target.triple}",
         "license": "MIT",
@@ -179,17 +215,22 @@ def executable(program: list[Entry]) -> str:
 # --- pip -----------------------------------------------------------------------------------------------
 
 
-def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -> None:
+def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -> Path:
     """Write the client with the program inside, and a command that runs it (PEP 427)."""
     oldest = oldest_macos if target.npm_os == "darwin" else oldest_glibc
     tag = f"py3-none-{target.wheel.format(oldest(program))}"
     about = f"kukuri_sidecar-{version}.dist-info"
     sources = [entry for entry in read(PYTHON) if entry.name.endswith((".py", ".pyi", "py.typed"))]
+    extras = "".join(
+        f"Provides-Extra: {extra}\n"
+        + "".join(f'Requires-Dist: {need}; extra == "{extra}"\n' for need in needs)
+        for extra, needs in PROJECT["optional-dependencies"].items()
+    )
     metadata = (
         f"Metadata-Version: 2.4\nName: kukuri-sidecar\nVersion: {version}\n"
         "Summary: Serverless peer-to-peer topics for Python apps: the program, and a typed client\n"
         "License-Expression: MIT\nLicense-File: LICENSE\nRequires-Python: >=3.9\n"
-        "Description-Content-Type: text/markdown\n\n"
+        f"{extras}Description-Content-Type: text/markdown\n\n"
     )
     entries = [
         *sources,
@@ -204,7 +245,9 @@ def write_wheel(out: Path, version: str, target: Target, program: list[Entry]) -
     ]
     record = "".join(f"{entry.name},sha256={digest(entry.data)},{len(entry.data)}\n" for entry in entries)
     entries.append(Entry(f"{about}/RECORD", f"{record}{about}/RECORD,,\n".encode()))
-    write_zip(out / f"kukuri_sidecar-{version}-{tag}.whl", entries)
+    wheel = out / f"kukuri_sidecar-{version}-{tag}.whl"
+    write_zip(wheel, entries)
+    return wheel
 
 
 def digest(data: bytes) -> str:
@@ -242,6 +285,7 @@ def asked_macos(data: bytes) -> Iterator[int]:
 
 
 def write_zip(path: Path, entries: list[Entry]) -> None:
+    print(f"packing {path.name} ...", flush=True)
     with zipfile.ZipFile(path, "w") as archive:
         for entry in entries:
             info = zipfile.ZipInfo(entry.name)  # its time is 1980
@@ -252,6 +296,7 @@ def write_zip(path: Path, entries: list[Entry]) -> None:
 
 
 def write_tar(path: Path, entries: Iterator[Entry] | list[Entry]) -> None:
+    print(f"packing {path.name} ...", flush=True)
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for entry in entries:

@@ -128,7 +128,7 @@ def test_programs_of_several_systems_share_their_client(tmp_path: Path) -> None:
         folder.mkdir()
         (folder / f"kukuri-sidecar{'.exe' * program.startswith(b'MZ')}").write_bytes(program)
     out = tmp_path / "packages"
-    subprocess.run([sys.executable, ROOT / "build" / "packages.py", out, *folders], check=True)
+    subprocess.run([sys.executable, ROOT / "build" / "packages.py", out, *folders, "--registry"], check=True)
     with tarfile.open(out / "kukuri-sidecar-0.1.0.tgz") as client:
         about = client.extractfile("package/package.json")
         assert about

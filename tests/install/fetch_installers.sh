@@ -1,0 +1,14 @@
+#!/bin/sh
+# fetch_installers.sh FOLDER: fetch Yarn, TypeScript and the wheels that let pip install this repository offline.
+set -eu
+build/need.sh node
+echo "fetching Yarn, TypeScript and wheels into $1 (once) ..."
+rm -rf "$1"
+mkdir -p "$1"
+cp tests/install/tools/package*.json "$1"
+(cd "$1" && npm ci --no-audit --no-fund --ignore-scripts --loglevel=error)
+.venv/bin/python build/frozen_requirements.py linux >"$1/program.txt"
+for requirements in "$1/program.txt" tests/install/tools/requirements.lock; do
+  .venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --require-hashes --prefer-binary \
+    --use-pep517 --wheel-dir "$1/wheels" --requirement "$requirements"
+done

@@ -1,0 +1,31 @@
+"""Reads commands and code from the guides."""
+
+import re
+from pathlib import Path
+
+from peers.sidecar import ROOT
+
+README = ROOT / "README.md"
+NODE, PYTHON = ROOT / "packages/node/README.md", ROOT / "packages/python/README.md"
+
+
+def blocks(guide: Path, language: str) -> list[str]:
+    return re.findall(rf"```{language}\n(.*?)```", guide.read_text("utf-8"), re.DOTALL)
+
+
+def files(guide: Path) -> dict[str, str]:
+    """Return the code blocks that follow a file name and a colon, by that name."""
+    return dict(re.findall(r"`([\w-]+\.\w+)`:\n\n```\w+\n(.*?)```", guide.read_text("utf-8"), re.DOTALL))
+
+
+def commands(guide: Path) -> list[str]:
+    """Return the lines of all shell blocks, without their comments."""
+    return [line.partition("  #")[0] for block in blocks(guide, "sh") for line in block.splitlines()]
+
+
+def ways() -> dict[str, str]:
+    """Return the install commands that docs/install.md calls tested, by test id."""
+    table = (ROOT / "docs/install.md").read_text("utf-8")
+    return {
+        way: line for line, way in re.findall(r"`([^`]+)` \| tested here by `make test` \(`(.+?)`\)", table)
+    }

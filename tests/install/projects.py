@@ -1,0 +1,123 @@
+"""Empty projects beside a clone of this repository, with a shell that stays offline."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from threading import Timer
+
+from packages.install_on_windows import LOOPBACK
+from peers.sidecar import BINARY, ROOT
+
+INSTALLERS, RUNTIMES = ROOT / ".cache/installers", ROOT / ".cache/runtimes"
+TOOLS = INSTALLERS / "node_modules"
+YARNS = {"yarn1": TOOLS / "yarn", "yarn4": TOOLS / "@yarnpkg/cli-dist"}
+PATIENCE_S = 120
+
+
+def clone(folder: Path) -> None:
+    """Commit a copy of the work tree in ``folder``, so that uncommitted changes are tested too."""
+    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard", ":!tests"]
+    for name in subprocess.check_output(listing, cwd=ROOT, text=True).splitlines():
+        if (ROOT / name).exists():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, folder / name, follow_symlinks=False)
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@localhost"]
+    for arguments in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "--message=Copy"]):
+        subprocess.run([*git, *arguments], cwd=folder, env={"PATH": os.environ["PATH"]}, check=True)
+
+
+class EmptyProject:
+    """A new folder whose sibling `kukuri-sidecar` is the clone."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir()
+        (folder / "package.json").write_text("{}")
+        self.folder = folder
+        self.env = {
+            **LOOPBACK,
+            "KUKURI_TEST_GUARD": "1",
+            "PATH": os.environ["PATH"],
+            "HOME": str(folder.parent / "home"),
+            "URL": (folder.parent / "kukuri-sidecar").as_uri(),
+            # All ways share one frozen program, because freezing takes most of a minute.
+            "MAKEFLAGS": f"FROZEN={BINARY.parent}",
+            "PYTHON": sys.executable,
+            "PIP_NO_INDEX": "1",
+            "PIP_FIND_LINKS": str(INSTALLERS / "wheels"),
+            "PIP_COMPILE": "0",
+            "PIP_DISABLE_PIP_VERSION_CHECK": "1",
+            "npm_config_offline": "true",
+            "npm_config_audit": "false",
+            "npm_config_update_notifier": "false",
+        }
+
+    def prefer(self, programs: Path) -> None:
+        """Put a folder at the front of PATH."""
+        assert programs.is_dir(), f"{programs} is missing: run make test-all"
+        self.env["PATH"] = f"{programs}{os.pathsep}{self.env['PATH']}"
+
+    def use_yarn(self, generation: str) -> None:
+        (self.folder / "yarn").symlink_to(YARNS[generation] / "bin/yarn.js")
+        self.prefer(self.folder)
+        self.env |= {"YARN_ENABLE_NETWORK": "0", "YARN_ENABLE_TELEMETRY": "0"}
+        (self.folder / ".yarnrc").write_text("--add.offline true\ndisable-self-update-check true\n")
+
+    def use_venv(self, python: Path | None = None) -> None:
+        """Activate a new virtual environment. Without ``python`` it borrows our pip, which saves seconds."""
+        self.run(f"{python} -m venv venv" if python else f"{sys.executable} -m venv --without-pip venv")
+        if python is None:
+            self.prefer(Path(sys.executable).parent)
+            self.env["PIP_PYTHON"] = str(self.folder / "venv")
+        self.prefer(self.folder / "venv/bin")
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, code in files.items():
+            (self.folder / name).write_text(code, "utf-8")
+
+    def run(self, line: str) -> str:
+        """Run a shell command that must succeed, and return its output."""
+        done = subprocess.run(
+            ["sh", "-c", line], cwd=self.folder, env=self.env, capture_output=True, text=True
+        )
+        assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def heard_by(self, *lines: str) -> list[str | None]:
+        """Run the commands side by side with a new DHT, and return the first message that each one prints."""
+        with ExitStack() as stack:
+            (dht,) = json.loads(next(stack.enter_context(self._start(f"{BINARY} serve dht"))))["addresses"]
+            apps = [
+                stack.enter_context(self._start(line, KUKURI_SIDECAR_DHT__BOOTSTRAP_NODES=dht))
+                for line in lines
+            ]
+            return [
+                next(
+                    (line.removeprefix("heard: ").strip() for line in app if line.startswith("heard: ")), None
+                )
+                for app in apps
+            ]
+
+    @contextmanager
+    def _start(self, line: str, **env: str) -> Iterator[Iterator[str]]:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
+        with subprocess.Popen(
+            ["sh", "-c", line], cwd=self.folder, env=self.env | env, process_group=0, **pipes
+        ) as shell:
+
+            def kill() -> None:
+                with suppress(ProcessLookupError):
+                    os.killpg(shell.pid, signal.SIGKILL)
+
+            watchdog = Timer(PATIENCE_S, kill)
+            watchdog.start()
+            try:
+                yield shell.stdout
+            finally:
+                watchdog.cancel()
+                kill()
