@@ -1,0 +1,41 @@
+# NOT RUN YET: remove this line after the first run. docs/platforms.md lists what is unknown on Windows and macOS.
+name: check
+
+on: [push, pull_request]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash # On Windows this is Git Bash, which has the POSIX tools that the Makefile uses.
+
+jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, windows-2025, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    env:
+      PYTHON: python
+      PYTHONUTF8: "1"
+    steps:
+      - name: Install make, and keep symbolic links and line endings
+        if: runner.os == 'Windows'
+        run: |
+          choco install make --no-progress
+          git config --global core.symlinks true
+          git config --global core.autocrlf false
+      - name: Add the loopback addresses that tests bind
+        if: runner.os == 'macOS'
+        run: for host in {2..254}; do sudo ifconfig lo0 alias "127.0.0.$host"; done
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.11" }
+      - uses: actions/setup-node@v5
+        with: { node-version: "20" }
+      - run: make check
+      - if: ${{ !cancelled() }}
+        run: make quick
