@@ -19,8 +19,8 @@ BY_FILE := --dist loadfile --no-loadscope-reorder --max-worker-restart 0 -o faul
 NOT_QUICK := adversary app bench compat e2e install interop lab packages sim terminal node/peers/test_reputation.py node/topics/test_acked.py
 # These tests read /proc.
 NOT_QUICK += $(if $(filter Linux,$(shell uname)),,proto/quic/test_bounded.py rpc/test_exit.py rpc/test_start.py)
-# These tests need fcntl or POSIX signals.
-NOT_QUICK += $(if $(filter Windows_NT,$(OS)),fuzz rpc/test_bad_hosts.py rpc/test_lifetime.py test_produced.py)
+# These tests assume the pipes, signals, sockets or locks of POSIX.
+NOT_QUICK += $(if $(filter Windows_NT,$(OS)),fuzz net rpc test_guards.py test_limits.py test_produced.py)
 export PYTHONPATH := sidecar
 # Sidecars refuse public relays and resolvers, except in the two commands that are meant for the internet.
 export KUKURI_TEST_GUARD := 1
