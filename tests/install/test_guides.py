@@ -99,7 +99,8 @@ def test_each_way_gives_command_program_and_client(installed: Installed, way: st
 @pytest.mark.parametrize("way", ["pip-folder", "pip-git"])
 def test_pip_from_source_gives_the_module_and_the_client_of_the_wheel(installed: Installed, way: str) -> None:
     assert installed(way).run("python -m kukuri_sidecar --version") == VERSION
-    client = "cd venv/lib/*/site-packages/kukuri_client && cksum *.py *.pyi py.typed"
+    client = "cd venv/lib/*/site-packages/kukuri_client && "
+    client += "find . -name sidecar -prune -o -type f ! -name '*.pyc' -exec cksum {} + | sort"
     assert installed(way).run(client) == installed("pip-build").run(client)
 
 
