@@ -82,10 +82,11 @@ def main() -> None:
     one_file = target_of(arguments.one_file.read_bytes()) if arguments.one_file else None
     if one_file and one_file.npm_os == "win32":
         parser.error("--one-file: on Windows it outlives whoever kills it")
+    # Read first, so that swapped arguments fail before the program is deleted.
+    programs = dict(read_program(folder) for folder in arguments.programs)
     shutil.rmtree(out, ignore_errors=True)
     out.mkdir(parents=True)
 
-    programs = dict(map(read_program, arguments.programs))
     client = out / f"kukuri-sidecar-{version}.tgz"
     write_tar(client, npm_sources(NODE, node_client(version, list(programs), arguments.registry)))
     write_tar(out / f"tauri-plugin-kukuri-api-{version}.tgz", npm_sources(TAURI_PAGE, {"version": version}))

@@ -144,3 +144,9 @@ def test_windows_gets_no_one_file_program(tmp_path: Path) -> None:
     program = tmp_path / "program" / "kukuri-sidecar.exe"
     with pytest.raises(subprocess.CalledProcessError, match="exit status 2"):
         pack(tmp_path, {program.name: PROGRAMS["x86_64-pc-windows-msvc"]}, "--one-file", str(program))
+
+
+def test_swapped_arguments_do_not_delete_the_program(tmp_path: Path) -> None:
+    out = pack(tmp_path, {"kukuri-sidecar": PROGRAMS["x86_64-unknown-linux-gnu"]})
+    assert subprocess.run([sys.executable, ROOT / "build/packages.py", tmp_path / "program", out]).returncode
+    assert (tmp_path / "program/kukuri-sidecar").exists()
