@@ -9,7 +9,7 @@ GUIDES_AND_EXAMPLES = (
     "docs/**/*.md",
     "rpc-schema/README.md",
     "packages/*/*.md",
-    "packages/node/*.mjs",
+    "packages/node/*.[cm]js",
     "packages/python/kukuri_client/*.py",
     "host-example/*.md",
     "host-example/*/*.md",

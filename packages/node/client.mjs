@@ -1,5 +1,5 @@
 /**
- * A client for kukuri-sidecar without dependencies, Node 20 or later. Types are in client.d.mts.
+ * A client for kukuri-sidecar without dependencies, Node 20.3 or later. Types are in client.d.cts.
  *
  *     const sidecar = Sidecar.spawn();
  *     const events = await sidecar.subscribe({ types: ["topic.*"] });
@@ -8,224 +8,22 @@
  *     await sidecar.close();
  */
 import { spawn } from "node:child_process";
+import fs from "node:fs";
+import Module from "node:module";
+import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 
-import { RpcError, SidecarExit } from "./errors.mjs";
-import { findSidecar } from "./find.mjs";
-import { KeptSidecar } from "./keep.mjs";
-import { LineSplitter } from "./lines.mjs";
-import { provide } from "./provide.mjs";
-import { Subscription } from "./subscription.mjs";
+import runtime from "./runtime.cjs";
 
-export { tidyName } from "./names.mjs";
-export { findSidecar, KeptSidecar, RpcError, SidecarExit };
+export { RpcError, SidecarExit } from "./errors.cjs";
+export { findSidecar } from "./find.cjs";
+export { KeptSidecar } from "./keep.cjs";
+export { Sidecar } from "./sidecar.cjs";
 
-const POSIX = process.platform !== "win32";
-const STDERR_TAIL = 8192; // characters kept for error texts
-
-/** One running sidecar process. */
-export class Sidecar {
-  #child;
-  #pending = new Map(); // request id → { method, resolve, reject, onResult }
-  #subscriptions = new Map();
-  #lastId = 0;
-  #stderr = "";
-  #waitingForRoom = []; // resolvers of sends that wait until stdin drains
-  #closing = null;
-  #failure = null; // SidecarExit, once the process is gone
-
-  /** Start the process. A failed start rejects the first call, with the reason. */
-  static spawn(options = {}) {
-    return new Sidecar(options);
-  }
-
-  /**
-   * A sidecar that is started again when it dies. `prepare(sidecar)` makes each new process ready: `initialize`, and
-   * what the last one knew and the profile does not. Subscribe, then `await start()`.
-   */
-  static keep(prepare, { onDown, firstPauseMs, ...options } = {}) {
-    return new KeptSidecar(() => new Sidecar(options), prepare, { onDown, firstPauseMs });
-  }
-
-  constructor({ command, binary, args = [], env, onLog, onProtocolError } = {}) {
-    const [program, ...rest] = command ?? [findSidecar(binary, env ?? process.env), ...args];
-    // Its own process group, so that the last step of close() reaches whatever it started.
-    const options = {
-      stdio: ["pipe", "pipe", "pipe"],
-      windowsHide: true,
-      detached: POSIX,
-      env: env ?? process.env,
-    };
-    this.#child = spawn(program, rest, options);
-    this.exited = new Promise((resolve) => this.#watch(program, resolve));
-    const lines = new LineSplitter();
-    this.#child.stdout.on("data", (chunk) => {
-      for (const line of lines.push(chunk)) this.#receive(line, onProtocolError);
-    });
-    const logLines = new LineSplitter();
-    this.#child.stderr.on("data", (chunk) => {
-      for (const line of logLines.push(chunk)) {
-        this.#stderr = `${this.#stderr}${line}\n`.slice(-STDERR_TAIL);
-        onLog?.(line);
-      }
-    });
-    this.#child.stdin.on("error", () => {}); // a broken pipe is reported by the exit
-    for (const event of ["drain", "close"]) {
-      this.#child.stdin.on(event, () => this.#waitingForRoom.splice(0).forEach((go) => go()));
-    }
-  }
-
-  get pid() {
-    return this.#child.pid;
-  }
-
-  get stderrTail() {
-    return this.#stderr;
-  }
-
-  /** Call a method. Rejects with RpcError, SidecarExit, a TimeoutError, or the signal's reason. */
-  async call(method, params = {}, { timeoutMs = 30_000, signal } = {}) {
-    return this.#request(method, params, timeoutMs, signal);
-  }
-
-  /** Subscribe to events; iterate the result. It may be called before `initialize`, so that no event is missed. */
-  async subscribe(params = {}, { highWaterMark = 4096, timeoutMs = 30_000, signal } = {}) {
-    let subscription;
-    // Registered while the answer is read: the first events may stand in the same chunk.
-    await this.#request("events.subscribe", params, timeoutMs, signal, (result) => {
-      subscription = new Subscription(result.subscription, highWaterMark, async () => {
-        this.#subscriptions.delete(result.subscription);
-        if (!this.#failure && !this.#closing) {
-          await this.call("events.unsubscribe", { subscription: result.subscription });
-        }
-      });
-      this.#subscriptions.set(result.subscription, subscription);
-    });
-    return subscription;
-  }
-
-  /**
-   * Let this program take part in discovery: `handlers` answer `resolve`, `publish` and `rendezvous`, those that are
-   * there. Takes one subscription. After `initialize`; `stop()` of the result ends it.
-   */
-  provide(name, handlers, { onError } = {}) {
-    return provide(this, name, handlers, onError);
-  }
-
-  /** End it: `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the group. Resolves to { code, signal }. */
-  close() {
-    this.#closing ??= this.#close();
-    return this.#closing;
-  }
-
-  async #close() {
-    await this.#request("shutdown", {}, 3000).catch(() => {}); // a sidecar that cannot answer gets the next steps
-    this.#child.stdin.end();
-    for (const signal of ["SIGTERM", "SIGKILL"]) {
-      const exit = await within(2000, this.exited);
-      if (exit) return exit;
-      this.#kill(signal);
-    }
-    return this.exited;
-  }
-
-  #kill(signal) {
-    try {
-      if (POSIX && signal === "SIGKILL") process.kill(-this.#child.pid, signal);
-      else this.#child.kill(signal);
-    } catch {
-      // it has just gone
-    }
-  }
-
-  async #request(method, params, timeoutMs, signal, onResult) {
-    signal?.throwIfAborted();
-    if (this.#failure) throw this.#failure;
-    const id = ++this.#lastId;
-    let timer, abort;
-    try {
-      return await new Promise((resolve, reject) => {
-        this.#pending.set(id, { method, resolve, reject, onResult });
-        const giveUp = (reason) => {
-          this.#send(frame({ method: "$/cancelRequest", params: { id } }));
-          reject(reason);
-        };
-        const tooLate = `${method}: no answer within ${timeoutMs} ms`;
-        timer = setTimeout(() => giveUp(new DOMException(tooLate, "TimeoutError")), timeoutMs);
-        abort = () => giveUp(signal.reason);
-        signal?.addEventListener("abort", abort, { once: true });
-        this.#send(frame({ id, method, params }), () => this.#pending.has(id));
-      });
-    } finally {
-      this.#pending.delete(id);
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
-    }
-  }
-
-  /** Write one line, in order, not before the pipe has room; skipped when nobody wants it any more. */
-  async #send(message, wanted = () => true) {
-    const { stdin } = this.#child;
-    while (stdin.writableNeedDrain) await new Promise((go) => this.#waitingForRoom.push(go));
-    if (stdin.writable && wanted()) stdin.write(message);
-  }
-
-  #receive(line, onProtocolError) {
-    let message;
-    try {
-      message = JSON.parse(line);
-    } catch {
-      onProtocolError?.(line); // stdout carries frames only: this is a bug of the sidecar, not a reason to fail
-      return;
-    }
-    if (message?.method === "event") {
-      this.#subscriptions.get(message.params.subscription)?.push(message.params);
-      return;
-    }
-    if (message?.id === null && message.error) {
-      // The sidecar could not read a request and cannot say which, so any open call may never be answered.
-      for (const { method, reject } of this.#pending.values()) reject(new RpcError(method, message.error));
-      return;
-    }
-    const call = this.#pending.get(message?.id);
-    if (!call) return; // given up by time-out or signal
-    if (message.error) {
-      call.reject(new RpcError(call.method, message.error));
-    } else {
-      call.onResult?.(message.result);
-      call.resolve(message.result);
-    }
-  }
-
-  #watch(program, resolve) {
-    const done = (what, code = null, signal = null) => {
-      if (this.#failure) return;
-      this.#failure = new SidecarExit(what, code, signal, this.#stderr);
-      resolve({ code, signal }); // first: who calls again when a call rejects gets the next process of `keep`
-      for (const { reject } of this.#pending.values()) reject(this.#failure);
-      for (const subscription of this.#subscriptions.values())
-        subscription.end(this.#closing ? null : this.#failure);
-    };
-    const text = (code, signal) => `kukuri-sidecar ended with ${signal ?? `code ${code}`}`;
-    this.#child.on("error", (error) => {
-      if (this.#child.pid === undefined) done(`cannot start ${program}: ${error.message}`);
-    });
-    this.#child.once("close", (code, signal) => done(text(code, signal), code, signal));
-    // "close" waits for the pipes; a process that inherited one must not hold up our calls.
-    this.#child.once("exit", async (code, signal) => {
-      await sleep(250);
-      done(text(code, signal), code, signal);
-    });
-  }
-}
-
-const frame = (message) => `${JSON.stringify({ jsonrpc: "2.0", ...message })}\n`;
-
-async function within(ms, promise) {
-  const timer = new AbortController();
-  try {
-    return await Promise.race([promise, sleep(ms, null, { signal: timer.signal })]);
-  } finally {
-    timer.abort();
-  }
+Object.assign(runtime, { fs, Module, path, sleep, spawn });
+try {
+  runtime.filename = fileURLToPath(import.meta.url);
+} catch {
+  // A CommonJS bundle has no import.meta.url, so find.cjs uses __filename.
 }

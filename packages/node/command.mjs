@@ -2,7 +2,7 @@
 // `npx kukuri-sidecar …`: the program itself, with our arguments and our terminal.
 import { spawnSync } from "node:child_process";
 
-import { findSidecar } from "./find.mjs";
+import { findSidecar } from "./client.mjs";
 
 let program;
 try {

@@ -191,7 +191,7 @@ def test_without_its_program_each_says_what_to_do(bare: dict[str, str], tmp_path
     client = ROOT / "packages" / "node" / "command.mjs"
     node = subprocess.check_output(["node", "-p", "process.execPath"], text=True).strip()
     for program, advice in (
-        ([node, client], "npm install kukuri-sidecar-linux-"),
+        ([node, client], "npm install ../kukuri-sidecar/dist/packages/"),
         ([sys.executable, "-c", FIND], "pip install --only-binary"),
         ([sys.executable, "-c", "from kukuri_client.find import main; main()"], "pip install --only-binary"),
     ):

@@ -44,6 +44,6 @@ test("a named program that is missing is an error, not a reason to search on", (
 test("when nothing is found the error lists every place and says what to install", () => {
   assert.throws(
     () => findSidecar(undefined, { PATH: "" }),
-    /option binary: not set\n.*KUKURI_SIDECAR_BIN: not set\n.*npm package kukuri-sidecar-.*\n.*PATH: no.*\n.*npm install/,
+    /option binary: not set\n.*KUKURI_SIDECAR_BIN: not set\n.*bundled.*npm package kukuri-sidecar-.*PATH: no.*npm install/s,
   );
 });

@@ -1,0 +1,16 @@
+/** The entry point for `require`. It exports the same objects as client.mjs. */
+const { spawn } = require("node:child_process");
+const fs = require("node:fs");
+const Module = require("node:module");
+const path = require("node:path");
+const { setTimeout: sleep } = require("node:timers/promises");
+
+const { RpcError, SidecarExit } = require("./errors.cjs");
+const { findSidecar } = require("./find.cjs");
+const { KeptSidecar } = require("./keep.cjs");
+const runtime = require("./runtime.cjs");
+const { Sidecar } = require("./sidecar.cjs");
+
+Object.assign(runtime, { fs, Module, path, sleep, spawn });
+
+module.exports = { findSidecar, KeptSidecar, RpcError, Sidecar, SidecarExit };

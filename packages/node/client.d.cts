@@ -1,0 +1,140 @@
+import type {
+  AnyEvent,
+  ErrorKind,
+  EventsSubscribeParams,
+  Methods,
+  MethodWithoutParams,
+  ProviderRequestEvent,
+} from "./schema.d.ts";
+
+export type * from "./schema.d.ts";
+
+export interface SpawnOptions {
+  /** Program and arguments, used as they are; without it `findSidecar(binary)` and `args`. */
+  command?: readonly [program: string, ...args: string[]];
+  /** Path of the program. */
+  binary?: string;
+  args?: readonly string[];
+  /** Environment; default: ours. */
+  env?: NodeJS.ProcessEnv;
+  /** Every line of stderr. */
+  onLog?: (line: string) => void;
+  /** A line on stdout that is not JSON. */
+  onProtocolError?: (line: string) => void;
+}
+
+export interface CallOptions {
+  /** Default 30000. Rejects with a DOMException named `TimeoutError` and cancels the request. */
+  timeoutMs?: number;
+  /** Rejects with its reason and cancels the request. */
+  signal?: AbortSignal;
+}
+
+export interface SubscribeOptions extends CallOptions {
+  /** Events that wait for the loop at most; default 4096. Above it the oldest become one `lagged` event. */
+  highWaterMark?: number;
+}
+
+export interface Exit {
+  code: number | null;
+  signal: NodeJS.Signals | null;
+}
+
+type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
+  ? [params?: Methods[M]["params"], options?: CallOptions]
+  : [params: Methods[M]["params"], options?: CallOptions];
+
+/** The sidecar answered with an error. Switch on `kind`; `message` is for humans. */
+export declare class RpcError extends Error {
+  readonly code: number;
+  readonly kind: ErrorKind;
+  readonly retryable: boolean;
+  readonly details: Record<string, unknown>;
+}
+
+/** The process is gone; calls in flight may or may not have taken effect. */
+export declare class SidecarExit extends Error {
+  readonly code: number | null;
+  readonly signal: NodeJS.Signals | null;
+  readonly stderrTail: string;
+}
+
+/** Events in order. `break` or `return()` unsubscribes; it throws SidecarExit when the process dies unasked. */
+export interface Subscription extends AsyncIterableIterator<AnyEvent> {
+  readonly id: number;
+  return(): Promise<IteratorReturnResult<undefined>>;
+}
+
+/** A ticket or `<id>@host:port` with an IP address. */
+type Peer = string;
+
+type Found = Iterable<Peer> | AsyncIterable<Peer> | null | undefined;
+
+/**
+ * Questions of discovery that your program answers, from a server of its own for instance. `timeout` aborts when
+ * nobody waits any more. What is thrown counts as a failure of this provider only.
+ */
+export interface ProviderHandlers {
+  /** Where is `question.endpoint_id`? */
+  resolve?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
+  /** Keep `question.ticket` for whoever asks for `question.endpoint_id`; null: forget it. */
+  publish?(question: ProviderRequestEvent, timeout: AbortSignal): void | Promise<void>;
+  /** Who is in `question.topic_id`? Let them know `question.ticket` too. Asked now and then while it is joined. */
+  rendezvous?(question: ProviderRequestEvent, timeout: AbortSignal): Found | Promise<Found>;
+}
+
+export interface ProvideOptions {
+  /** What a handler threw, or why its answer was refused. */
+  onError?: (error: unknown, question: ProviderRequestEvent) => void;
+}
+
+export interface Provider {
+  stop(): Promise<void>;
+}
+
+export interface KeepOptions extends SpawnOptions {
+  /** It died, or could not be started again: why, and when the next try is. */
+  onDown?: (reason: Error, pauseMs: number) => void;
+  /** Default 1000; doubled up to 30000 until one has lived for a minute. */
+  firstPauseMs?: number;
+}
+
+/** A sidecar that is started again when it dies. A call in flight at its death rejects with SidecarExit. */
+export declare class KeptSidecar {
+  /** Of the latest process. */
+  readonly pid: number | undefined;
+  /** Start and prepare the first process. Rejects, and nothing runs, when that fails. */
+  start(): Promise<void>;
+  /** Waits for the next process where there is none; the time-out includes that. */
+  call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
+  /** Events of this process and of every later one; `seq` begins anew with each. Before `start`, none is missed. */
+  subscribe(
+    params?: EventsSubscribeParams,
+    options?: Pick<SubscribeOptions, "highWaterMark">,
+  ): AsyncIterableIterator<AnyEvent>;
+  close(): Promise<void>;
+}
+
+export declare class Sidecar {
+  static spawn(options?: SpawnOptions): Sidecar;
+  /** `prepare` runs for every new process: `initialize`, and what the profile does not remember. */
+  static keep(prepare: (sidecar: Sidecar) => Promise<unknown>, options?: KeepOptions): KeptSidecar;
+  readonly pid: number | undefined;
+  /** The last 8192 characters of stderr. */
+  readonly stderrTail: string;
+  /** Resolves when the process is gone, whatever the reason. */
+  readonly exited: Promise<Exit>;
+  call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
+  /** May be called before `initialize`, so that no event is missed. */
+  subscribe(params?: EventsSubscribeParams, options?: SubscribeOptions): Promise<Subscription>;
+  /** Take part in discovery, after `initialize`. Takes one of the 8 subscriptions. */
+  provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
+  /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. */
+  close(): Promise<Exit>;
+}
+
+/** Path of the program: `binary`, KUKURI_SIDECAR_BIN, the app's `sidecar/` folder, the npm platform package, PATH. */
+export declare function findSidecar(binary?: string, env?: NodeJS.ProcessEnv): string;
+
+/** Trims a typed topic name and converts it to NFC, as `chat` does. `changes` has a phrase for each change. */
+export declare function tidyName(typed: string): { name: string; changes: string[] };

@@ -1,0 +1,173 @@
+/**
+ * A sidecar that is started again when it dies: 1 s, 2 s, 4 s … 30 s after its death, 1 s again after a good minute.
+ * Calls wait for the next process; subscriptions go on with its events.
+ */
+const { RpcError } = require("./errors.cjs");
+const runtime = require("./runtime.cjs");
+const { Subscription } = require("./subscription.cjs");
+
+const FIRST_PAUSE_MS = 1000;
+const LONGEST_PAUSE_MS = 30_000;
+const GOOD_LIFE_MS = 60_000;
+
+class KeptSidecar {
+  #spawn;
+  #prepare;
+  #onDown;
+  #firstPauseMs;
+  #process = null; // the latest
+  #ready = gate(); // the process that takes calls
+  #feeds = new Set();
+  #end = new AbortController();
+
+  constructor(spawn, prepare, { onDown, firstPauseMs = FIRST_PAUSE_MS } = {}) {
+    this.#spawn = spawn;
+    this.#prepare = prepare;
+    this.#onDown = onDown;
+    this.#firstPauseMs = firstPauseMs;
+  }
+
+  get pid() {
+    return this.#process?.pid;
+  }
+
+  /** The first start. When it fails nothing runs and nothing is tried again: a wrong configuration does not heal. */
+  async start() {
+    try {
+      await this.#launch();
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
+    this.#keep();
+  }
+
+  /** As Sidecar.call; the time-out includes waiting for a process. */
+  async call(method, params = {}, { timeoutMs = 30_000, signal } = {}) {
+    const late = AbortSignal.timeout(timeoutMs);
+    const given = signal ? AbortSignal.any([signal, late]) : late;
+    const sidecar = await unless(given, this.#ready.promise);
+    return sidecar.call(method, params, { timeoutMs, signal: given });
+  }
+
+  /** Events of this process and every later one. Before `start()`, none is missed. */
+  subscribe(params = {}, { highWaterMark = 4096 } = {}) {
+    const feed = new Feed(params, highWaterMark, () => this.#feeds.delete(feed));
+    this.#feeds.add(feed);
+    this.#ready.promise.then((sidecar) => feed.follow(sidecar)).catch((error) => feed.fail(error));
+    return feed.events;
+  }
+
+  async close() {
+    if (!this.#end.signal.aborted) {
+      const over = new Error("this sidecar was closed");
+      this.#end.abort(over);
+      this.#ready.reject(over);
+      for (const feed of this.#feeds) feed.events.end(null);
+    }
+    await this.#process?.close();
+  }
+
+  async #launch() {
+    const sidecar = this.#spawn();
+    this.#process = sidecar;
+    try {
+      await Promise.all([...this.#feeds].map((feed) => feed.follow(sidecar)));
+      await this.#prepare(sidecar);
+      this.#end.signal.throwIfAborted();
+    } catch (error) {
+      await sidecar.close();
+      throw error;
+    }
+    this.#ready.resolve(sidecar);
+  }
+
+  async #keep() {
+    const { signal } = this.#end;
+    for (let pauseMs = this.#firstPauseMs; ; ) {
+      const begin = performance.now();
+      const exit = await this.#process.exited;
+      if (signal.aborted) return;
+      this.#ready = gate();
+      if (performance.now() - begin >= GOOD_LIFE_MS) pauseMs = this.#firstPauseMs;
+      let reason = new Error(`kukuri-sidecar ended with ${exit.signal ?? `code ${exit.code}`}`);
+      while (reason) {
+        this.#onDown?.(reason, pauseMs);
+        await runtime.sleep(pauseMs, null, { signal }).catch(() => {});
+        if (signal.aborted) return;
+        pauseMs = Math.min(2 * pauseMs, LONGEST_PAUSE_MS);
+        reason = await this.#launch().then(
+          () => null,
+          (error) => error,
+        );
+        if (signal.aborted) return;
+      }
+    }
+  }
+}
+
+/** One subscription of the host, over the processes that serve it. */
+class Feed {
+  #params;
+  #highWaterMark;
+  #forget;
+  #source = null; // what is subscribed at the latest process
+  #followed = null;
+
+  constructor(params, highWaterMark, forget) {
+    this.#params = params;
+    this.#highWaterMark = highWaterMark;
+    this.#forget = forget;
+    this.events = new Subscription(null, highWaterMark, async () => {
+      forget();
+      await this.#source?.return().catch(() => {}); // the process has died meanwhile
+    });
+  }
+
+  async follow(sidecar) {
+    if (this.#followed === sidecar) return;
+    this.#followed = sidecar;
+    this.#source = await sidecar.subscribe(this.#params, { highWaterMark: this.#highWaterMark });
+    this.#pass(this.#source);
+  }
+
+  /** An answer that refuses is for the reader; a death is not, as the next process follows. */
+  fail(error) {
+    if (!(error instanceof RpcError)) return;
+    this.#forget(); // else it would keep every later process from starting
+    this.events.end(error);
+  }
+
+  async #pass(source) {
+    try {
+      for await (const event of source) this.events.push(event);
+    } catch {
+      // the process died: #keep knows
+    }
+  }
+}
+
+/** A promise with its ends; nobody has to wait for it. */
+function gate() {
+  let resolve, reject;
+  const promise = new Promise((...ends) => ([resolve, reject] = ends));
+  promise.catch(() => {});
+  return { promise, resolve, reject };
+}
+
+/** What `promise` brings, or the reason of `signal` when that comes first. */
+async function unless(signal, promise) {
+  signal.throwIfAborted();
+  let abort;
+  const aborted = new Promise((_, reject) => {
+    abort = () => reject(signal.reason);
+    signal.addEventListener("abort", abort, { once: true });
+  });
+  try {
+    return await Promise.race([promise, aborted]);
+  } finally {
+    signal.removeEventListener("abort", abort);
+  }
+}
+
+module.exports = { KeptSidecar };
