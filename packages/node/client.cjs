@@ -8,9 +8,10 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { RpcError, SidecarExit } = require("./errors.cjs");
 const { findSidecar } = require("./find.cjs");
 const { KeptSidecar } = require("./keep.cjs");
+const { tidyName } = require("./names.cjs");
 const runtime = require("./runtime.cjs");
 const { Sidecar } = require("./sidecar.cjs");
 
 Object.assign(runtime, { fs, Module, path, sleep, spawn });
 
-module.exports = { findSidecar, KeptSidecar, RpcError, Sidecar, SidecarExit };
+module.exports = { findSidecar, KeptSidecar, RpcError, Sidecar, SidecarExit, tidyName };

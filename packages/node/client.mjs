@@ -19,6 +19,7 @@ import runtime from "./runtime.cjs";
 export { RpcError, SidecarExit } from "./errors.cjs";
 export { findSidecar } from "./find.cjs";
 export { KeptSidecar } from "./keep.cjs";
+export { tidyName } from "./names.cjs";
 export { Sidecar } from "./sidecar.cjs";
 
 Object.assign(runtime, { fs, Module, path, sleep, spawn });
