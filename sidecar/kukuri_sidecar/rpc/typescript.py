@@ -19,6 +19,8 @@ _PRIMITIVES = {
     "boolean": "boolean",
     "null": "null",
 }
+# Each of these structs needs one of the listed string fields, although the schema marks them all optional.
+_ALTERNATIVES = {"TopicJoinParams": ("topic", "topic_id")}
 
 
 def declarations(document: Json) -> str:
@@ -58,7 +60,8 @@ def _declaration(name: str, schema: Json) -> Iterator[str]:
     elif not properties:
         yield f"export type {name} = Record<string, never>;"
     else:
-        yield f"export interface {name} {{"
+        choice = " | ".join(f"{{ {field}: string }}" for field in _ALTERNATIVES.get(name, ()))
+        yield f"export type {name} = ({choice}) & {{" if choice else f"export interface {name} {{"
         required = schema.get("required", [])
         for field, shape in properties.items():
             yield from _comment(_field_doc(shape), "  ")
