@@ -19,7 +19,7 @@ export interface SpawnOptions {
   env?: NodeJS.ProcessEnv;
   /** Every line of stderr. */
   onLog?: (line: string) => void;
-  /** A line on stdout that is not JSON. */
+  /** A line on stdout that is not JSON, or an error with `id: null` while no call is open. */
   onProtocolError?: (line: string) => void;
 }
 
@@ -107,7 +107,11 @@ export declare class KeptSidecar {
   start(): Promise<void>;
   /** Waits for the next process where there is none; the time-out includes that. */
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
-  /** Events of this process and of every later one; `seq` begins anew with each. Before `start`, none is missed. */
+  /**
+   * Events of this process and of every later one. Before `start`, none is missed. After a restart `event.subscription`
+   * has a new value and `seq` begins at 1. Pass both as `{ subscription, after_seq }` to continue in a new iterator,
+   * which ends the old iterator.
+   */
   subscribe(
     params?: EventsSubscribeParams,
     options?: Pick<SubscribeOptions, "highWaterMark">,
@@ -125,11 +129,11 @@ export declare class Sidecar {
   /** Resolves when the process is gone, whatever the reason. */
   readonly exited: Promise<Exit>;
   call<M extends keyof Methods>(method: M, ...args: Arguments<M>): Promise<Methods[M]["result"]>;
-  /** May be called before `initialize`, so that no event is missed. */
+  /** May be called before `initialize`, so that no event is missed. Continuing a subscription ends its old iterator. */
   subscribe(params?: EventsSubscribeParams, options?: SubscribeOptions): Promise<Subscription>;
   /** Take part in discovery, after `initialize`. Takes one of the 8 subscriptions. */
   provide(name: string, handlers: ProviderHandlers, options?: ProvideOptions): Promise<Provider>;
-  /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. */
+  /** `shutdown`, end of stdin, 2 s, SIGTERM, 2 s, SIGKILL to the process group. Until then Node stays alive. */
   close(): Promise<Exit>;
 }
 

@@ -2,13 +2,13 @@
  * A sidecar that is started again when it dies: 1 s, 2 s, 4 s … 30 s after its death, 1 s again after a good minute.
  * Calls wait for the next process; subscriptions go on with its events.
  */
-const { RpcError } = require("./errors.cjs");
+const { Feed } = require("./feed.cjs");
 const runtime = require("./runtime.cjs");
-const { Subscription } = require("./subscription.cjs");
 
 const FIRST_PAUSE_MS = 1000;
 const LONGEST_PAUSE_MS = 30_000;
 const GOOD_LIFE_MS = 60_000;
+const NUMBERS_PER_PROCESS = 1e9; // exceeds the number of subscriptions that one process ever creates
 
 class KeptSidecar {
   #spawn;
@@ -17,6 +17,7 @@ class KeptSidecar {
   #firstPauseMs;
   #process = null; // the latest
   #ready = gate(); // the process that takes calls
+  #offset = 0; // is added to the subscription numbers of the latest process
   #feeds = new Set();
   #end = new AbortController();
 
@@ -47,15 +48,23 @@ class KeptSidecar {
     const late = AbortSignal.timeout(timeoutMs);
     const given = signal ? AbortSignal.any([signal, late]) : late;
     const sidecar = await unless(given, this.#ready.promise);
+    if (method.startsWith("events.") && params?.subscription > this.#offset) {
+      params = { ...params, subscription: params.subscription - this.#offset };
+    }
     return sidecar.call(method, params, { timeoutMs, signal: given });
   }
 
   /** Events of this process and every later one. Before `start()`, none is missed. */
   subscribe(params = {}, { highWaterMark = 4096 } = {}) {
-    const feed = new Feed(params, highWaterMark, () => this.#feeds.delete(feed));
-    this.#feeds.add(feed);
-    this.#ready.promise.then((sidecar) => feed.follow(sidecar)).catch((error) => feed.fail(error));
-    return feed.events;
+    const continued = [...this.#feeds].find((feed) => feed.owns(params.subscription));
+    const feed = continued ?? new Feed(this.#feeds);
+    const events = feed.read(params, highWaterMark);
+    this.#ready.promise.then(
+      (sidecar) => feed.follow(sidecar, this.#offset),
+      () => {}, // close() ends the feeds
+    );
+    if (this.#end.signal.aborted) feed.end(null);
+    return events;
   }
 
   async close() {
@@ -63,22 +72,26 @@ class KeptSidecar {
       const over = new Error("this sidecar was closed");
       this.#end.abort(over);
       this.#ready.reject(over);
-      for (const feed of this.#feeds) feed.events.end(null);
+      for (const feed of this.#feeds) feed.end(null);
     }
     await this.#process?.close();
   }
 
   async #launch() {
     const sidecar = this.#spawn();
+    if (this.#process) this.#offset += NUMBERS_PER_PROCESS;
     this.#process = sidecar;
+    const follow = (feed) => feed.follow(sidecar, this.#offset);
     try {
-      await Promise.all([...this.#feeds].map((feed) => feed.follow(sidecar)));
+      const errors = await Promise.all([...this.#feeds].filter((feed) => feed.knowsFilter).map(follow));
+      if (errors.some(Boolean)) throw errors.find(Boolean);
       await this.#prepare(sidecar);
       this.#end.signal.throwIfAborted();
     } catch (error) {
       await sidecar.close();
       throw error;
     }
+    this.#feeds.forEach(follow); // a feed may continue a subscription that `prepare` has just created
     this.#ready.resolve(sidecar);
   }
 
@@ -102,47 +115,6 @@ class KeptSidecar {
         );
         if (signal.aborted) return;
       }
-    }
-  }
-}
-
-/** One subscription of the host, over the processes that serve it. */
-class Feed {
-  #params;
-  #highWaterMark;
-  #forget;
-  #source = null; // what is subscribed at the latest process
-  #followed = null;
-
-  constructor(params, highWaterMark, forget) {
-    this.#params = params;
-    this.#highWaterMark = highWaterMark;
-    this.#forget = forget;
-    this.events = new Subscription(null, highWaterMark, async () => {
-      forget();
-      await this.#source?.return().catch(() => {}); // the process has died meanwhile
-    });
-  }
-
-  async follow(sidecar) {
-    if (this.#followed === sidecar) return;
-    this.#followed = sidecar;
-    this.#source = await sidecar.subscribe(this.#params, { highWaterMark: this.#highWaterMark });
-    this.#pass(this.#source);
-  }
-
-  /** An answer that refuses is for the reader; a death is not, as the next process follows. */
-  fail(error) {
-    if (!(error instanceof RpcError)) return;
-    this.#forget(); // else it would keep every later process from starting
-    this.events.end(error);
-  }
-
-  async #pass(source) {
-    try {
-      for await (const event of source) this.events.push(event);
-    } catch {
-      // the process died: #keep knows
     }
   }
 }

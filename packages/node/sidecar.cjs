@@ -12,8 +12,10 @@ const STDERR_TAIL = 8192; // characters kept for error texts
 /** One running sidecar process. */
 class Sidecar {
   #child;
-  #pending = new Map(); // request id → { method, resolve, reject, onResult }
+  #pending = new Map(); // request id → { method, params, resolve, reject, onResult }
   #subscriptions = new Map();
+  #filters = new Map(); // subscription number → the params that created the subscription
+  #continuing = new Set(); // holds the unanswered requests that continue a subscription
   #lastId = 0;
   #stderr = "";
   #waitingForRoom = []; // resolvers of sends that wait until stdin drains
@@ -78,16 +80,28 @@ class Sidecar {
   async subscribe(params = {}, { highWaterMark = 4096, timeoutMs = 30_000, signal } = {}) {
     let subscription;
     // Registered while the answer is read: the first events may stand in the same chunk.
-    await this.#request("events.subscribe", params, timeoutMs, signal, (result) => {
-      subscription = new Subscription(result.subscription, highWaterMark, async () => {
-        this.#subscriptions.delete(result.subscription);
-        if (!this.#failure && !this.#closing) {
-          await this.call("events.unsubscribe", { subscription: result.subscription });
-        }
-      });
-      this.#subscriptions.set(result.subscription, subscription);
+    const answered = this.#request("events.subscribe", params, timeoutMs, signal, ({ subscription: id }) => {
+      subscription = new Subscription(id, highWaterMark, () => this.#unsubscribe(subscription), this.#filters.get(id));
+      this.#subscriptions.get(id)?.discard();
+      this.#subscriptions.set(id, subscription);
     });
+    if (params?.subscription != null) this.#continuing.add(answered);
+    await answered.finally(() => this.#continuing.delete(answered));
     return subscription;
+  }
+
+  async #unsubscribe(subscription) {
+    // A request in flight may hand this subscription to a new iterator, which unsubscribing would silence.
+    while (this.#continuing.size > 0) await Promise.allSettled(this.#continuing);
+    if (this.#subscriptions.get(subscription.id) !== subscription) return;
+    this.#subscriptions.delete(subscription.id);
+    if (!this.#failure && !this.#closing) await this.call("events.unsubscribe", { subscription: subscription.id });
+  }
+
+  /** Records the filter of each subscription, because a continued feed needs it after a restart. */
+  #trackFilter({ method, params }, result) {
+    if (method === "events.unsubscribe") this.#filters.delete(params.subscription);
+    if (method === "events.subscribe" && params?.subscription == null) this.#filters.set(result.subscription, params);
   }
 
   /**
@@ -131,7 +145,7 @@ class Sidecar {
     let timer, abort;
     try {
       return await new Promise((resolve, reject) => {
-        this.#pending.set(id, { method, resolve, reject, onResult });
+        this.#pending.set(id, { method, params, resolve, reject, onResult });
         const giveUp = (reason) => {
           this.#send(frame({ method: "$/cancelRequest", params: { id } }));
           reject(reason);
@@ -171,6 +185,7 @@ class Sidecar {
     if (message?.id === null && message.error) {
       // The sidecar could not read a request and cannot say which, so any open call may never be answered.
       for (const { method, reject } of this.#pending.values()) reject(new RpcError(method, message.error));
+      if (this.#pending.size === 0) onProtocolError?.(line);
       return;
     }
     const call = this.#pending.get(message?.id);
@@ -178,6 +193,7 @@ class Sidecar {
     if (message.error) {
       call.reject(new RpcError(call.method, message.error));
     } else {
+      this.#trackFilter(call, message.result);
       call.onResult?.(message.result);
       call.resolve(message.result);
     }

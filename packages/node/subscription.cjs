@@ -3,6 +3,7 @@
  * and told as one `lagged`, as the sidecar does. Reading is never paused: a loop that awaits a call would wait forever.
  */
 class Subscription {
+  discarded = false;
   #queue = [];
   #lost = null;
   #waiting = []; // { resolve, reject } of next()
@@ -11,8 +12,9 @@ class Subscription {
   #highWaterMark;
   #unsubscribe;
 
-  constructor(id, highWaterMark, unsubscribe) {
+  constructor(id, highWaterMark, unsubscribe, filter) {
     this.id = id;
+    this.filter = filter;
     this.#highWaterMark = highWaterMark;
     this.#unsubscribe = unsubscribe;
   }
@@ -42,6 +44,14 @@ class Subscription {
     }
   }
 
+  /** Ends the iterator and drops its unread events, without unsubscribing. */
+  discard() {
+    this.discarded = true;
+    this.end(null);
+    this.#queue = [];
+    this.#lost = null;
+  }
+
   async next() {
     if (this.#lost) {
       const value = this.#lost;
@@ -57,8 +67,7 @@ class Subscription {
   /** Unsubscribe; `break` in a `for await` does it too. */
   async return() {
     const first = !this.#ended;
-    this.end(null);
-    this.#queue = [];
+    this.discard();
     if (first) await this.#unsubscribe();
     return { value: undefined, done: true };
   }

@@ -95,8 +95,8 @@ test("two chats meet by ticket, talk, list each other and leave", async (t) => {
   await bert.until(/^Änne {2}grüß dich 😀$/m);
   anna.say("\u{1fa77}\u{1f468}\u200d\u{1f469}\u202e!\r");
   await bert.until(/ {2}\u{1fa77}\u{1f468}\u200d\u{1f469} !\n/u);
-  bert.say("back at you");
-  await anna.until(/^Bert {2}back at you$/m);
+  bert.say("こんにちは 👋");
+  await anna.until(/^Bert {2}こんにちは 👋$/m);
   anna.say("/peers");
   await anna.until(/direct 127\.0\.0\.1:\d+/);
   bert.say("/quit");

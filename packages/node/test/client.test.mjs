@@ -51,6 +51,14 @@ test("an error without an id rejects the open call", async (t) => {
   assert.deepEqual(await sidecar.call("echo", { n: 1 }), { n: 1 });
 });
 
+test("an error without an id goes to onProtocolError if no call is open", async () => {
+  const line = JSON.stringify({ jsonrpc: "2.0", id: null, error: { code: -32700, message: "not JSON" } });
+  const reported = [];
+  const command = [process.execPath, "-p", "process.argv[1]", line];
+  await Sidecar.spawn({ command, onProtocolError: (text) => reported.push(text) }).exited;
+  assert.deepEqual(reported, [line]);
+});
+
 test("a time-out rejects, cancels at the sidecar and leaves the line usable", async (t) => {
   const sidecar = start(t);
   await assert.rejects(sidecar.call("never", {}, { timeoutMs: 50 }), {
