@@ -5,9 +5,9 @@ import type {
   Methods,
   MethodWithoutParams,
   ProviderRequestEvent,
-} from "./schema.d.ts";
+} from "./schema.d.cts";
 
-export type * from "./schema.d.ts";
+export type * from "./schema.d.cts";
 
 export interface SpawnOptions {
   /** Program and arguments, used as they are; without it `findSidecar(binary)` and `args`. */
