@@ -1550,3 +1550,155 @@ class Call(Protocol):
         self, method: Literal["log.get"], /, *, timeout_s: float = ..., **params: Unpack[LogGetParams]
     ) -> LogGetResult:
         """Return the newest log lines."""
+
+class AsyncCall(Protocol):
+    @overload
+    async def __call__(
+        self, method: Literal["initialize"], /, *, timeout_s: float = ..., **params: Unpack[InitializeParams]
+    ) -> InitializeResult:
+        """Start the node. Most other methods fail until this call has succeeded."""
+    @overload
+    async def __call__(
+        self, method: Literal["shutdown"], /, *, timeout_s: float = ..., **params: Unpack[ShutdownParams]
+    ) -> ShutdownResult:
+        """Stop the node and end the process."""
+    @overload
+    async def __call__(
+        self, method: Literal["ping"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> PingResult:
+        """Check that the process is responsive. A ping works at any time and skips the request queue."""
+    @overload
+    async def __call__(
+        self, method: Literal["rpc.discover"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> dict[str, Any]:
+        """Return the OpenRPC document of this API."""
+    @overload
+    async def __call__(
+        self, method: Literal["events.subscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsSubscribeParams]
+    ) -> EventsSubscribeResult:
+        """Receive events as `event` notifications. At most 8 subscriptions can exist."""
+    @overload
+    async def __call__(
+        self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
+    ) -> EventsUnsubscribeResult:
+        """End a subscription. It sends no events after this method's response."""
+    @overload
+    async def __call__(
+        self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> ConfigGetResult:
+        """Return the effective configuration, the source of each value, and the locked fields."""
+    @overload
+    async def __call__(
+        self, method: Literal["config.set"], /, *, timeout_s: float = ..., **params: Unpack[ConfigSetParams]
+    ) -> ConfigSetResult:
+        """Change the configuration of the running node, without a restart."""
+    @overload
+    async def __call__(
+        self, method: Literal["node.info"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> NodeInfoResult:
+        """Return identity, addresses and network state of this node."""
+    @overload
+    async def __call__(
+        self, method: Literal["node.ticket"], /, *, timeout_s: float = ..., **params: Unpack[NodeTicketParams]
+    ) -> NodeTicketResult:
+        """Return a ticket: a string that lets others connect to this node."""
+    @overload
+    async def __call__(
+        self, method: Literal["identity.rotate"], /, *, timeout_s: float = ..., **params: Unpack[IdentityRotateParams]
+    ) -> IdentityRotateResult:
+        """Replace the node's key, and with it its endpoint id. This cannot be undone."""
+    @overload
+    async def __call__(
+        self, method: Literal["discovery.resolve"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryResolveParams]
+    ) -> DiscoveryResolveResult:
+        """Look up the current addresses of an endpoint, querying all enabled discovery sources in parallel."""
+    @overload
+    async def __call__(
+        self, method: Literal["discovery.publish"], /, *, timeout_s: float = ..., **params: Unpack[DiscoveryPublishParams]
+    ) -> DiscoveryPublishResult:
+        """Publish this node's addresses now, so that others can find it by its endpoint id."""
+    @overload
+    async def __call__(
+        self, method: Literal["privacy.describe"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> PrivacyDescribeResult:
+        """Describe what the node discloses about itself, to whom and for how long."""
+    @overload
+    async def __call__(
+        self, method: Literal["provider.register"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRegisterParams]
+    ) -> ProviderRegisterResult:
+        """Register the application as a discovery provider, so that it can answer the node's peer lookups."""
+    @overload
+    async def __call__(
+        self, method: Literal["provider.respond"], /, *, timeout_s: float = ..., **params: Unpack[ProviderRespondParams]
+    ) -> ProviderRespondResult:
+        """Respond to a `provider.request` event. A request may get several responses."""
+    @overload
+    async def __call__(
+        self, method: Literal["provider.unregister"], /, *, timeout_s: float = ..., **params: Unpack[ProviderUnregisterParams]
+    ) -> ProviderUnregisterResult:
+        """Remove a discovery provider. Its pending requests fail with `offline`."""
+    @overload
+    async def __call__(
+        self, method: Literal["peer.connect"], /, *, timeout_s: float = ..., **params: Unpack[PeerConnectParams]
+    ) -> PeerConnectResult:
+        """Connect to a peer, or return the existing connection."""
+    @overload
+    async def __call__(
+        self, method: Literal["peer.disconnect"], /, *, timeout_s: float = ..., **params: Unpack[PeerDisconnectParams]
+    ) -> PeerDisconnectResult:
+        """Close all connections to a peer."""
+    @overload
+    async def __call__(
+        self, method: Literal["peer.set"], /, *, timeout_s: float = ..., **params: Unpack[PeerSetParams]
+    ) -> PeerSetResult:
+        """Block, pin or weight a peer."""
+    @overload
+    async def __call__(
+        self, method: Literal["peer.list"], /, *, timeout_s: float = ..., **params: Unpack[PeerListParams]
+    ) -> PeerListResult:
+        """List the peers that this node knows, connected or not."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]
+    ) -> TopicJoinResult:
+        """Join a topic, or update the options of a joined topic."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.leave"], /, *, timeout_s: float = ..., **params: Unpack[TopicLeaveParams]
+    ) -> TopicLeaveResult:
+        """Leave a topic, or pause it with `forget: false`."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.publish"], /, *, timeout_s: float = ..., **params: Unpack[TopicPublishParams]
+    ) -> TopicPublishResult:
+        """Send a message to a topic."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.list"], /, *, timeout_s: float = ..., **params: Unpack[TopicListParams]
+    ) -> TopicListResult:
+        """List the joined and paused topics. Unknown ids in `topic_ids` are ignored."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
+    ) -> TopicHistoryResult:
+        """Read the stored messages of a joined or paused topic, including those that this node sent."""
+    @overload
+    async def __call__(
+        self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
+    ) -> HealthGetResult:
+        """Report the health of the node's components: network, discovery, peers, topics and messages."""
+    @overload
+    async def __call__(
+        self, method: Literal["metrics.get"], /, *, timeout_s: float = ..., **params: Unpack[MetricsGetParams]
+    ) -> MetricsGetResult:
+        """Return all counters and gauges, and the current usage of each resource limit."""
+    @overload
+    async def __call__(
+        self, method: Literal["diagnostics.run"], /, *, timeout_s: float = ..., **params: Unpack[DiagnosticsRunParams]
+    ) -> DiagnosticsRunResult:
+        """Find out why no peers are found or why connections fail."""
+    @overload
+    async def __call__(
+        self, method: Literal["log.get"], /, *, timeout_s: float = ..., **params: Unpack[LogGetParams]
+    ) -> LogGetResult:
+        """Return the newest log lines."""

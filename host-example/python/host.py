@@ -6,6 +6,7 @@ Joins the topic, prints what happens there, publishes the lines of stdin, leaves
 """
 
 import base64
+import io
 import itertools
 import json
 import os
@@ -22,6 +23,9 @@ if "--" in arguments:
 if not arguments:
     sys.exit(__doc__)
 topic, *tickets = arguments
+for stream in (sys.stdin, sys.stdout):
+    if isinstance(stream, io.TextIOWrapper):
+        stream.reconfigure(encoding="utf-8", errors="replace")  # pipes on Windows use a legacy code page
 
 sidecar = subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 to_sidecar, from_sidecar = sidecar.stdin or sys.exit(1), sidecar.stdout or sys.exit(1)

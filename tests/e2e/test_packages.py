@@ -192,8 +192,8 @@ def test_without_its_program_each_says_what_to_do(bare: dict[str, str], tmp_path
     node = subprocess.check_output(["node", "-p", "process.execPath"], text=True).strip()
     for program, advice in (
         ([node, client], "npm install ../kukuri-sidecar/dist/packages/"),
-        ([sys.executable, "-c", FIND], "pip install --only-binary"),
-        ([sys.executable, "-c", "from kukuri_client.find import main; main()"], "pip install --only-binary"),
+        ([sys.executable, "-c", FIND], "dist/packages/*.whl"),
+        ([sys.executable, "-c", "from kukuri_client.find import main; main()"], "dist/packages/*.whl"),
     ):
         done = run(program, alone)
         assert done.returncode == 1

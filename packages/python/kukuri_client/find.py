@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
+from importlib.metadata import distributions
 from pathlib import Path
 
 from kukuri_client.source_install import source_command
@@ -12,28 +14,63 @@ from kukuri_client.source_install import source_command
 PROGRAM = "kukuri-sidecar.exe" if sys.platform == "win32" else "kukuri-sidecar"
 BUNDLED = Path(__file__).parent / "sidecar" / PROGRAM
 FROZEN = b"MEI\x0c\x0b\x0a\x0b\x0e"  # PyInstaller's mark at the end of what it makes
-ADVICE = "Install a wheel for this platform (pip install --only-binary :all: kukuri-sidecar), or name one."
+ADVICE = (
+    "With a clone of the repository in ../kukuri-sidecar, run:\n"
+    "  make -C ../kukuri-sidecar packages\n"
+    "  pip install --force-reinstall ../kukuri-sidecar/dist/packages/*.whl\n"
+    "For a frozen app or a zipapp, copy the clone's dist/kukuri-sidecar to a folder `sidecar` beside the app."
+)
 
 
 def find_sidecar() -> str:
-    """Path of the program: $KUKURI_SIDECAR_BIN, the one in this package, $PATH. Raises FileNotFoundError."""
+    """Return the program's path, or raise a FileNotFoundError that lists every place searched.
+
+    The order is $KUKURI_SIDECAR_BIN, `sidecar/` of the application, the installed package, $PATH.
+    """
     if named := os.environ.get("KUKURI_SIDECAR_BIN"):
         if Path(named).is_file():
             return named
         raise FileNotFoundError(f"KUKURI_SIDECAR_BIN: no program at {named}")
-    if BUNDLED.is_file():
-        return str(BUNDLED)
+    searched = ["KUKURI_SIDECAR_BIN: not set"]
+    for place, path in _candidates():
+        if os.path.isfile(path):  # unlike Path.is_file, this does not raise for an unreadable folder
+            return str(path)
+        searched.append(f"{place}: no {path}")
+    for folder in filter(None, os.get_exec_path()):
+        path = Path(folder, PROGRAM)
+        if not os.path.isfile(path):
+            searched.append(f"PATH: no {path}")
+        elif os.access(path, os.R_OK | os.X_OK) and is_frozen(path):
+            return str(path)
+        else:
+            searched.append(f"PATH: {path} is not executable, or is a launcher and not the program itself")
+    places = "".join(f"  {line}\n" for line in dict.fromkeys(searched))
+    raise FileNotFoundError(f"kukuri-sidecar not found.\n{places}{ADVICE}")
+
+
+def _candidates() -> Iterator[tuple[str, Path]]:
+    """Yield (label for the error message, path) for the application and then the installed package."""
+    for folder in _application_folders():
+        yield "application", folder / "sidecar" / PROGRAM
+    yield "this package", BUNDLED
+    # A zipapp has its own copy of the client, so an installed wheel is in a different place.
+    for package in distributions(name="kukuri-sidecar"):
+        yield "installed package", Path(str(package.locate_file(f"kukuri_client/sidecar/{PROGRAM}")))
     if command := source_command():
-        return str(command)
-    for folder in os.get_exec_path():
-        found = Path(folder, PROGRAM)
-        if folder and found.is_file() and os.access(found, os.R_OK | os.X_OK) and is_frozen(found):
-            return str(found)
-    raise FileNotFoundError(
-        "kukuri-sidecar not found.\n"
-        f"  KUKURI_SIDECAR_BIN: not set\n  this package: no {BUNDLED}\n"
-        f"  PATH: no {PROGRAM} that is the program itself\n{ADVICE}"
-    )
+        yield "installed package", command
+
+
+def _application_folders() -> Iterator[Path]:
+    """Yield the folders of the application's resources, executable and entry script."""
+    # PyInstaller names its resource folder in sys._MEIPASS, py2app in $RESOURCEPATH.
+    if getattr(sys, "frozen", False) and (resources := getattr(sys, "_MEIPASS", os.getenv("RESOURCEPATH"))):
+        yield Path(resources)
+    if sys.executable:
+        yield Path(sys.executable).parent
+    script = getattr(sys.modules.get("__main__"), "__file__", None)
+    if script and script != "<stdin>":
+        folder = Path(script).resolve().parent
+        yield folder.parent if folder.is_file() else folder  # a zipapp's script is app.pyz/__main__.py
 
 
 def is_frozen(path: Path) -> bool:

@@ -1,24 +1,22 @@
-"""A sidecar that is started again when it dies: 1 s, 2 s, 4 s … 30 s later, 1 s again after a good minute."""
+"""The blocking client's supervisor, which restarts a dead sidecar with exponential backoff."""
 
 from __future__ import annotations
 
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.restarts import OnDown, Restarts
+from kukuri_client.session import TIMEOUT_S
 from kukuri_client.subscription import Subscription
+from kukuri_client.waiting import Waiters
 
 if TYPE_CHECKING:
-    from kukuri_client import Sidecar
-    from kukuri_client.schema import AnyEvent, Call
+    from typing_extensions import Unpack
 
-FIRST_PAUSE_S = 1.0
-LONGEST_PAUSE_S = 30.0
-GOOD_LIFE_S = 60.0
-TIMEOUT_S = 30.0
+    from kukuri_client.client import Sidecar
+    from kukuri_client.schema import Call, EventsSubscribeParams
 
 
 class KeptSidecar:
@@ -28,27 +26,21 @@ class KeptSidecar:
         self,
         spawn: Callable[[], Sidecar],
         prepare: Callable[[Sidecar], object],
-        on_down: Callable[[Exception, float], object],
+        on_down: OnDown,
         first_pause_s: float,
     ) -> None:
-        self._spawn = spawn
-        self._prepare = prepare
-        self._on_down = on_down
-        self._first_pause_s = first_pause_s
-        self._process: Sidecar | None = None  # the latest
-        self._is_ready = False  # it is prepared
-        self._is_closed = False
-        self._changed = threading.Condition()
-        self._feeds: list[_Feed] = []
+        self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
+        self._waiters = Waiters()
+        self._restarts: Restarts[Sidecar] = Restarts(first_pause_s, self._waiters.wake)
         self._keeper = threading.Thread(target=self._keep, name="kukuri-sidecar-keeper", daemon=True)
 
     @property
     def pid(self) -> int | None:
-        """The process id of the latest one."""
-        return self._process.pid if self._process else None
+        """The id of the latest process."""
+        return self._restarts.latest.pid if self._restarts.latest else None
 
     def __enter__(self) -> KeptSidecar:
-        if self._process is None:
+        if self._restarts.latest is None:
             self.start()
         return self
 
@@ -56,9 +48,9 @@ class KeptSidecar:
         self.close()
 
     def start(self) -> None:
-        """Start the first; ``with`` does it by itself.
+        """Start the first process, as ``with`` does.
 
-        When that fails nothing runs and nothing is tried again: a wrong configuration does not heal.
+        A failure is raised and not retried, because its usual cause is a wrong configuration.
         """
         try:
             self._launch()
@@ -74,109 +66,52 @@ class KeptSidecar:
 
     def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
         deadline = time.monotonic() + timeout_s
-        with self._changed:
-            if not self._changed.wait_for(lambda: self._is_closed or self._takes_calls(), timeout_s):
-                raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s")
-            process = self._process
-        if self._is_closed or process is None:
-            raise RuntimeError("this sidecar was closed")
-        return process._call(method, timeout_s=max(0.0, deadline - time.monotonic()), **params)
+        if process := self._waiters.until(self._restarts.ready, timeout_s):
+            return process._request(method, params, max(0.0, deadline - time.monotonic()))
+        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s")
 
-    def subscribe(self, **params: Any) -> Subscription:
-        """Subscribe to events of this process and every later one. Before the start, none is missed."""
-        feed = _Feed(params)
-        with self._changed:
-            self._feeds.append(feed)
-            process = self._process if self._takes_calls() else None
-        if process:
-            with suppress(SidecarExit):  # the next one is followed
-                feed.follow(process)
-        return feed.events
+    def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> Subscription:
+        """Subscribe to events of this process and every later one. Subscribe before the start to miss none.
+
+        If the sidecar refuses the subscription, reading from it raises the RpcError.
+        """
+        events = Subscription(params, is_kept=True)
+        self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)
+        return events
 
     def close(self) -> None:
-        """End it for good, as ``Sidecar.close``; loops over events end."""
-        with self._changed:
-            self._is_closed = True
-            self._changed.notify_all()
-            process = self._process
-        if process:
+        """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end."""
+        if process := self._restarts.close():
             process.close()
         if self._keeper.is_alive() and threading.current_thread() is not self._keeper:
             self._keeper.join()
-        for feed in self._feeds:
-            feed.events._stop(StopIteration())
-
-    def _takes_calls(self) -> bool:
-        return self._is_ready and self._process is not None and self._process.exit is None
+        self._restarts.end_feeds()
 
     def _launch(self) -> None:
         process = self._spawn()
-        with self._changed:
-            self._process, self._is_ready = process, False
-            is_closed, feeds = self._is_closed, list(self._feeds)
         try:
-            if is_closed:
-                raise RuntimeError("this sidecar was closed")
-            for feed in feeds:
-                feed.follow(process)
+            self._restarts.on_spawned(process)
             self._prepare(process)
         except BaseException:
             process.close()
             raise
-        with self._changed:
-            self._is_ready = True
-            self._changed.notify_all()
-            late = self._feeds[len(feeds) :]
-        for feed in late:
-            feed.follow(process)
+        self._restarts.on_prepared()
+
+    def _wait(self) -> Exception:
+        process = self._restarts.latest
+        assert process is not None
+        with process:
+            return process.wait()
 
     def _keep(self) -> None:
-        pause_s = self._first_pause_s
-        while not self._is_closed:
-            assert self._process is not None
-            began = time.monotonic()
-            reason: Exception | None = self._process.wait()
-            self._process.close()  # our end of its pipes
-            if time.monotonic() - began >= GOOD_LIFE_S:
-                pause_s = self._first_pause_s
-            while reason and not self._is_closed:
-                self._on_down(reason, pause_s)
-                with self._changed:
-                    self._changed.wait_for(lambda: self._is_closed, pause_s)
-                    if self._is_closed:
-                        return
-                pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
-                try:
-                    self._launch()
-                    reason = None
-                except Exception as exc:  # whatever `prepare` raises: told, and tried again
-                    reason = exc
-
-
-class _Feed:
-    """One subscription of the host, over the processes that serve it."""
-
-    def __init__(self, params: dict[str, Any]) -> None:
-        self.events = Subscription(0)
-        self._params = params
-        self._followed: Sidecar | None = None
-        self._is_refused = False
-        self._following = threading.Lock()
-
-    def follow(self, process: Sidecar) -> None:
-        """Go on with the events of this process. A refusal is for the reader; SidecarExit is raised."""
-        with self._following:
-            if self._followed is process or self._is_refused:
+        reason = self._wait()
+        while not self._restarts.is_closed:
+            pause_s = self._restarts.next_pause_s()
+            self._on_down(reason, pause_s)
+            if self._waiters.until(lambda: self._restarts.is_closed, pause_s):
                 return
-            self._followed = process
             try:
-                process._follow(self, self._params)
-            except RpcError as error:
-                self._is_refused = True
-                self.events._stop(error)
-
-    def _push(self, event: AnyEvent) -> None:
-        self.events._push(event)
-
-    def _stop(self, reason: Exception) -> None:
-        """The process has died: the next one goes on."""
+                self._launch()
+                reason = self._wait()
+            except Exception as exc:  # `prepare` may raise anything; `on_down` reports it before the retry
+                reason = exc

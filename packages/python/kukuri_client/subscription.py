@@ -1,64 +1,48 @@
-"""Events on their way from the thread that reads to the one that wants them."""
+"""The blocking iterator over events."""
 
 from __future__ import annotations
 
-import threading
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kukuri_client.schema import AnyEvent, LaggedEvent
+from kukuri_client.feed import MAX_WAITING_EVENTS as MAX_WAITING_EVENTS
+from kukuri_client.feed import Feed
+from kukuri_client.waiting import Waiters
 
-MAX_WAITING_EVENTS = 4096
+if TYPE_CHECKING:
+    from kukuri_client.schema import AnyEvent
 
 
 class Subscription(Iterator["AnyEvent"]):
-    """Events in order; ends with the sidecar's ``close``, raises SidecarExit when it dies unasked.
+    """Events in order. Ends when it or the sidecar is closed; raises SidecarExit if the sidecar dies.
 
-    At most 4096 wait; beyond that the oldest are dropped and told as one ``lagged``, as the sidecar does.
+    At most 4096 events are queued. Older events are dropped and counted in one ``lagged`` event.
     """
 
-    def __init__(self, number: int) -> None:
-        self.id = number
-        self._events: deque[AnyEvent] = deque()
-        self._lost: LaggedEvent | None = None
-        self._end: Exception | None = None
-        self._changed = threading.Condition()
+    def __init__(self, params: Mapping[str, object], *, is_kept: bool = False) -> None:
+        self._waiters = Waiters()
+        self._feed = Feed(params, self._waiters.wake, is_kept=is_kept)
+
+    @property
+    def id(self) -> int:
+        """The subscription's number in the latest process."""
+        return self._feed.id
+
+    def __enter__(self) -> Subscription:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def __next__(self) -> AnyEvent:
         return self.get()
 
     def get(self, timeout_s: float | None = None) -> AnyEvent:
         """Return the next event. Raises TimeoutError, SidecarExit, or StopIteration after ``close``."""
-        with self._changed:
-            if not self._changed.wait_for(lambda: self._lost or self._events or self._end, timeout_s):
-                raise TimeoutError(f"no event within {timeout_s} s")
-            if self._lost:
-                lost, self._lost = self._lost, None
-                return lost
-            if self._events:
-                return self._events.popleft()
-            assert self._end is not None
-            raise self._end
+        if event := self._waiters.until(lambda: self._feed.take(StopIteration), timeout_s):
+            return event
+        raise TimeoutError(f"no event within {timeout_s} s")
 
-    def _push(self, event: AnyEvent) -> None:
-        with self._changed:
-            self._events.append(event)
-            if len(self._events) > MAX_WAITING_EVENTS:
-                oldest = self._events.popleft()
-                self._lost = self._lost or {
-                    "subscription": oldest["subscription"],
-                    "seq": oldest["seq"],
-                    "ts_ms": oldest["ts_ms"],
-                    "type": "lagged",
-                    "topic_id": None,
-                    "missed": 0,
-                }
-                self._lost["missed"] += oldest["missed"] if oldest["type"] == "lagged" else 1
-            self._changed.notify()
-
-    def _stop(self, reason: Exception) -> None:
-        with self._changed:
-            self._end = reason
-            self._changed.notify_all()
+    def close(self) -> None:
+        """Unsubscribe and drop the unread events. Loops over this subscription end, in every thread."""
+        self._feed.close()

@@ -26,7 +26,10 @@ def stub(document: Json) -> str:
         "",
         *(line for name, schema in schemas.items() for line in _declaration(name, schema, bases.get(name))),
         "class Call(Protocol):",
-        *(line for method in document["methods"] for line in _method(method)),
+        *(line for method in document["methods"] for line in _method(method, "def")),
+        "",
+        "class AsyncCall(Protocol):",
+        *(line for method in document["methods"] for line in _method(method, "async def")),
         "",
     ]
     return "\n".join(lines)
@@ -61,12 +64,12 @@ def _declaration(name: str, schema: Json, base: str | None) -> Iterator[str]:
     yield ""
 
 
-def _method(method: Json) -> Iterator[str]:
+def _method(method: Json, define: str) -> Iterator[str]:
     params = _name(method["x-params"]["$ref"])
     ref = method["result"]["schema"].get("$ref")
     name = json.dumps(method["name"])
     yield "    @overload"
-    yield "    def __call__("
+    yield f"    {define} __call__("
     yield f"        self, method: Literal[{name}], /, *, timeout_s: float = ..., **params: Unpack[{params}]"
     yield f"    ) -> {_name(ref) if ref else 'dict[str, Any]'}:"
     yield from _doc(method["summary"], "        ")

@@ -1,0 +1,21 @@
+"""The client for asyncio and trio. It needs anyio, and has the names of the blocking client.
+
+async with Sidecar() as sidecar:
+    events = await sidecar.subscribe(types=["topic.*"])
+    await sidecar.call("initialize", api_version=1, ephemeral=True)
+    async for event in events:
+        print(event["type"])
+"""
+
+from importlib.util import find_spec
+
+if find_spec("anyio") is None:
+    raise ModuleNotFoundError("kukuri_client.aio needs anyio: pip install anyio", name="anyio")
+
+from kukuri_client import MAX_WAITING_EVENTS, RpcError, SidecarExit, find_sidecar, tidy_name
+from kukuri_client.aio.client import AsyncSidecar as Sidecar
+from kukuri_client.aio.keep import AsyncKeptSidecar as KeptSidecar
+from kukuri_client.aio.subscription import AsyncSubscription as Subscription
+
+__all__ = ["KeptSidecar", "Sidecar", "Subscription"]
+__all__ += ["MAX_WAITING_EVENTS", "RpcError", "SidecarExit", "find_sidecar", "tidy_name"]

@@ -1,0 +1,207 @@
+"""The async client: one sidecar process, with a task for each of its pipes."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import anyio
+from anyio.abc import ByteReceiveStream, Process, TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
+
+from kukuri_client import launch, logs
+from kukuri_client.aio.keep import AsyncKeptSidecar
+from kukuri_client.aio.subscription import AsyncSubscription
+from kukuri_client.aio.tasks import AsyncWaiters, background
+from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.feed import Feed
+from kukuri_client.launch import GRACE_S, Command
+from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
+from kukuri_client.session import TIMEOUT_S, Request, Session
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from kukuri_client.schema import AsyncCall, EventsSubscribeParams
+
+
+class AsyncSidecar:
+    """As ``kukuri_client.Sidecar``. The process runs for the duration of the ``async with`` block."""
+
+    def __init__(
+        self,
+        command: Command | None = None,
+        *,
+        env: dict[str, str] | None = None,
+        log: logs.Log | None = None,
+    ) -> None:
+        self._command, self._env, self._log = command, env, log
+        self._started: Process | None = None
+        self._outbox: deque[bytes | None] = deque()  # None closes the sidecar's stdin
+        self._session = Session(self._queue)
+        self._waiters = AsyncWaiters()
+        self._pumps: list[anyio.CancelScope] = []  # one scope for each task that still serves a pipe
+
+    @classmethod
+    def keep(
+        cls,
+        prepare: Callable[[AsyncSidecar], Awaitable[object]],
+        command: Command | None = None,
+        *,
+        env: dict[str, str] | None = None,
+        log: logs.Log | None = None,
+        on_down: OnDown = lambda reason, pause_s: None,
+        first_pause_s: float = FIRST_PAUSE_S,
+    ) -> AsyncKeptSidecar:
+        """As ``kukuri_client.Sidecar.keep``. ``prepare`` is async, and ``on_down`` may be."""
+        return AsyncKeptSidecar(lambda: cls(command, env=env, log=log), prepare, on_down, first_pause_s)
+
+    async def __aenter__(self) -> AsyncSidecar:
+        async with AsyncExitStack() as stack:
+            await self._start(await stack.enter_async_context(background()))
+            stack.push_async_callback(self.close)
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._stack.aclose()
+
+    @property
+    def pid(self) -> int:
+        """The process id."""
+        return self._process().pid
+
+    @property
+    def exit(self) -> SidecarExit | None:
+        """How the process ended, or None while it runs."""
+        return self._session.exit
+
+    @property
+    def call(self) -> AsyncCall:
+        """As ``kukuri_client.Sidecar.call``. Cancelling the caller cancels the request in the sidecar."""
+        return self._call
+
+    async def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
+        return await self._request(method, params, timeout_s)
+
+    async def subscribe(
+        self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]
+    ) -> AsyncSubscription:
+        """Subscribe to events. Subscribe before ``initialize`` to miss none."""
+        events = AsyncSubscription(params)
+        await self._request("events.subscribe", params, timeout_s, events._feed)
+        return events
+
+    async def wait(self) -> SidecarExit:
+        """Wait for the process to exit, and return how it ended."""
+        await self._waiters.until(lambda: self.exit, None)
+        assert self.exit is not None
+        return self.exit
+
+    async def close(self) -> int:
+        """As ``kukuri_client.Sidecar.close``. It completes even in a cancelled scope."""
+        process = self._process()
+        self._session.is_closing = True
+        with anyio.CancelScope(shield=True):
+            try:
+                await self._ask_to_exit(process)
+            finally:  # asyncio's Task.cancel() ignores the shield
+                if process.returncode is None:
+                    launch.kill(process.pid)
+                for pump in self._pumps:
+                    pump.cancel()
+                await process.aclose()
+                code = await self._report_exit()
+        return code
+
+    async def _ask_to_exit(self, process: Process) -> None:
+        if self._pumps:
+            with suppress(RpcError, SidecarExit, TimeoutError):  # the next steps stop an unresponsive sidecar
+                await self.call("shutdown", timeout_s=GRACE_S)
+        self._queue(None)
+        for end in (process.terminate, lambda: launch.kill(process.pid)):
+            with anyio.move_on_after(GRACE_S):
+                await process.wait()
+                break
+            with suppress(ProcessLookupError):
+                end()
+        await self._waiters.until(lambda: not self._pumps, GRACE_S)
+
+    def _process(self) -> Process:
+        if self._started is None:
+            raise RuntimeError("the sidecar has not started: use `async with Sidecar() as sidecar`")
+        return self._started
+
+    async def _start(self, tasks: TaskGroup) -> None:
+        if self._started:
+            raise RuntimeError("a Sidecar starts only once: create a new one")
+        await checkpoint_if_cancelled()
+        with anyio.CancelScope(shield=True):
+            options = launch.options(self._env, self._log)
+            self._started = await anyio.open_process(launch.arguments(self._command), **options)
+        for serve in (self._read, self._write, self._read_log):
+            # The tasks are shielded, because `close` needs the pipes after the application is cancelled.
+            self._pumps.append(anyio.CancelScope(shield=True))
+            tasks.start_soon(self._pump, serve, self._pumps[-1])
+
+    async def _request(
+        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None
+    ) -> Any:
+        self._process()  # raises before the start, when no task would send the request
+        await checkpoint_if_cancelled()
+        answered = anyio.Event()
+        request = Request(method, params, answered.set, feed)
+        with self._session.calling(request):
+            with anyio.move_on_after(timeout_s):
+                await answered.wait()
+            return request.outcome(timeout_s)
+
+    def _queue(self, line: bytes | None) -> None:
+        self._outbox.append(line)
+        self._waiters.wake()
+
+    async def _pump(self, serve: Callable[[], Awaitable[None]], scope: anyio.CancelScope) -> None:
+        try:
+            with scope, suppress(anyio.ClosedResourceError):
+                await serve()
+        finally:
+            self._pumps.remove(scope)
+            self._waiters.wake()
+
+    async def _write(self) -> None:
+        """Write the queued lines. Callers do not write, because cancellation could leave half a line."""
+        pipe = self._process().stdin
+        assert pipe is not None
+        # A broken pipe means that the process has exited, which `_read` reports.
+        with suppress(OSError, anyio.BrokenResourceError):
+            async with pipe:
+                while line := (await self._waiters.until(lambda: self._outbox, None)).popleft():
+                    await pipe.send(line)
+
+    async def _read(self) -> None:
+        await _read_lines(self._process().stdout, self._session.receive)
+        await self._report_exit()
+
+    async def _read_log(self) -> None:
+        if self._log is not None:
+            await _read_lines(self._process().stderr, partial(logs.forward, self._log))
+
+    async def _report_exit(self) -> int:
+        code = await self._process().wait()
+        self._session.end(code)
+        self._waiters.wake()
+        return code
+
+
+async def _read_lines(pipe: ByteReceiveStream | None, handle: Callable[[bytes], None]) -> None:
+    assert pipe is not None
+    rest = b""
+    async for chunk in pipe:
+        *lines, rest = (rest + chunk).split(b"\n")
+        for line in lines:
+            handle(line)
+    if rest:
+        handle(rest)

@@ -1,0 +1,112 @@
+"""The async client's supervisor, which restarts a dead sidecar with exponential backoff."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, Any
+
+import anyio
+from anyio.abc import TaskGroup
+
+from kukuri_client.aio.subscription import AsyncSubscription
+from kukuri_client.aio.tasks import AsyncWaiters, background
+from kukuri_client.restarts import OnDown, Restarts
+from kukuri_client.session import TIMEOUT_S
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from kukuri_client.aio.client import AsyncSidecar
+    from kukuri_client.schema import AsyncCall, EventsSubscribeParams
+
+
+class AsyncKeptSidecar:
+    """As ``kukuri_client.KeptSidecar``. Only ``async with`` starts it, because its tasks need a scope."""
+
+    def __init__(
+        self,
+        spawn: Callable[[], AsyncSidecar],
+        prepare: Callable[[AsyncSidecar], Awaitable[object]],
+        on_down: OnDown,
+        first_pause_s: float,
+    ) -> None:
+        self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
+        self._waiters = AsyncWaiters()
+        self._restarts: Restarts[AsyncSidecar] = Restarts(first_pause_s, self._waiters.wake)
+
+    @property
+    def pid(self) -> int | None:
+        """The id of the latest process."""
+        return self._restarts.latest.pid if self._restarts.latest else None
+
+    async def __aenter__(self) -> AsyncKeptSidecar:
+        if self._restarts.latest:
+            raise RuntimeError("a kept sidecar starts only once: call Sidecar.keep again")
+        async with AsyncExitStack() as stack:
+            tasks = await stack.enter_async_context(background())
+            stack.push_async_callback(self.close)
+            tasks.start_soon(self._keep, tasks, await self._launch(tasks))
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._stack.aclose()
+
+    @property
+    def call(self) -> AsyncCall:
+        """As ``Sidecar.call``; the time-out includes the wait for a process."""
+        return self._call
+
+    async def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
+        deadline = anyio.current_time() + timeout_s
+        if process := await self._waiters.until(self._restarts.ready, timeout_s):
+            return await process._request(method, params, max(0.0, deadline - anyio.current_time()))
+        raise TimeoutError(f"{method}: no sidecar runs, within {timeout_s} s")
+
+    async def subscribe(self, **params: Unpack[EventsSubscribeParams]) -> AsyncSubscription:
+        """As ``kukuri_client.KeptSidecar.subscribe``. Subscribe before ``async with`` to miss no event."""
+        async with AsyncExitStack() as if_cancelled:
+            events = await if_cancelled.enter_async_context(AsyncSubscription(params, is_kept=True))
+            await self._waiters.until(self._restarts.add(events._feed), TIMEOUT_S)
+            if_cancelled.pop_all()
+        return events
+
+    async def close(self) -> None:
+        """Stop the sidecar for good, as ``Sidecar.close`` does. Loops over events end."""
+        try:
+            if process := self._restarts.close():
+                await process.close()
+        finally:
+            self._restarts.end_feeds()
+
+    async def _launch(self, tasks: TaskGroup) -> AsyncSidecar:
+        process = self._spawn()
+        await process._start(tasks)
+        try:
+            self._restarts.on_spawned(process)
+            await self._prepare(process)
+        except BaseException:
+            await process.close()
+            raise
+        self._restarts.on_prepared()
+        return process
+
+    async def _keep(self, tasks: TaskGroup, first: AsyncSidecar) -> None:
+        reason = await _wait_and_close(first)
+        while not self._restarts.is_closed:
+            pause_s = self._restarts.next_pause_s()
+            if isinstance(report := self._on_down(reason, pause_s), Awaitable):
+                await report
+            if await self._waiters.until(lambda: self._restarts.is_closed, pause_s):
+                return
+            try:
+                reason = await _wait_and_close(await self._launch(tasks))
+            except Exception as exc:  # `prepare` may raise anything; `on_down` reports it before the retry
+                reason = exc
+
+
+async def _wait_and_close(process: AsyncSidecar) -> Exception:
+    reason = await process.wait()
+    await process.close()
+    return reason

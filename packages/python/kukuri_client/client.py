@@ -1,0 +1,163 @@
+"""The blocking client: one sidecar process, with a thread for each of its pipes."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
+
+from kukuri_client import launch
+from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.feed import Feed
+from kukuri_client.keep import KeptSidecar
+from kukuri_client.launch import GRACE_S, Command
+from kukuri_client.logs import Log, forward
+from kukuri_client.restarts import FIRST_PAUSE_S, OnDown
+from kukuri_client.session import TIMEOUT_S, Request, Session
+from kukuri_client.subscription import Subscription
+
+if TYPE_CHECKING:  # `schema` is a stub file, so it cannot be imported at run time
+    from typing_extensions import Unpack
+
+    from kukuri_client.schema import Call, EventsSubscribeParams
+
+
+class Sidecar:
+    """One running sidecar process; it ends with this object's ``with`` block, or with this program."""
+
+    def __init__(
+        self, command: Command | None = None, *, env: dict[str, str] | None = None, log: Log | None = None
+    ) -> None:
+        """Start ``command``, or the program that ``find_sidecar`` finds.
+
+        ``log`` is a logger, or a function that takes each log line. By default the log goes to our stderr.
+        """
+        self._process: subprocess.Popen[bytes] = subprocess.Popen(
+            launch.arguments(command), **launch.options(env, log)
+        )
+        self._outbox: SimpleQueue[bytes | None] = SimpleQueue()  # None closes the sidecar's stdin
+        self._session = Session(self._outbox.put)
+        self._reader = _start_thread(self._read)
+        self._threads = [self._reader, _start_thread(self._write)]
+        if log is not None:
+            self._threads.append(_start_thread(lambda: self._read_log(log)))
+
+    @classmethod
+    def keep(
+        cls,
+        prepare: Callable[[Sidecar], object],
+        command: Command | None = None,
+        *,
+        env: dict[str, str] | None = None,
+        log: Log | None = None,
+        on_down: OnDown = lambda reason, pause_s: None,
+        first_pause_s: float = FIRST_PAUSE_S,
+    ) -> KeptSidecar:
+        """Return a sidecar that restarts whenever it dies. Subscribe before ``with`` to miss no event.
+
+        ``prepare`` sets up each new process: it calls ``initialize`` and joins topics. ``on_down`` gets the
+        cause of each failure and the seconds until the next start; it runs in a background thread.
+        """
+        return KeptSidecar(lambda: cls(command, env=env, log=log), prepare, on_down, first_pause_s)
+
+    @property
+    def pid(self) -> int:
+        """The process id."""
+        return self._process.pid
+
+    @property
+    def exit(self) -> SidecarExit | None:
+        """How the process ended, or None while it runs."""
+        return self._session.exit
+
+    def __enter__(self) -> Sidecar:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def call(self) -> Call:
+        """Call a method, as in ``call("topic.list", limit=10, timeout_s=5)``; return its result.
+
+        Raises RpcError, SidecarExit or, by default after 30 s, TimeoutError.
+        """
+        return self._call
+
+    def _call(self, method: str, /, *, timeout_s: float = TIMEOUT_S, **params: Any) -> Any:
+        return self._request(method, params, timeout_s)
+
+    def subscribe(
+        self, *, timeout_s: float = TIMEOUT_S, **params: Unpack[EventsSubscribeParams]
+    ) -> Subscription:
+        """Subscribe to events. Subscribe before ``initialize`` to miss none."""
+        events = Subscription(params)
+        self._request("events.subscribe", params, timeout_s, events._feed)
+        return events
+
+    def wait(self) -> SidecarExit:
+        """Wait for the process to exit, and return how it ended."""
+        self._reader.join()
+        assert self.exit is not None
+        return self.exit
+
+    def close(self) -> int:
+        """Stop the process and return its exit code.
+
+        The steps are ``shutdown``, end of stdin, SIGTERM, and SIGKILL to the group. Each waits up to 2 s.
+        """
+        self._session.is_closing = True
+        with suppress(RpcError, SidecarExit, TimeoutError):  # the next steps stop an unresponsive sidecar
+            self.call("shutdown", timeout_s=GRACE_S)
+        self._outbox.put(None)
+        for end in (self._process.terminate, lambda: launch.kill(self.pid)):
+            try:
+                self._process.wait(GRACE_S)
+                break
+            except subprocess.TimeoutExpired:
+                end()
+        code = self._process.wait()
+        for thread in self._threads:
+            if thread is not threading.current_thread():
+                thread.join(GRACE_S)
+        return code
+
+    def _request(
+        self, method: str, params: Mapping[str, object], timeout_s: float, feed: Feed | None = None
+    ) -> Any:
+        answered = threading.Event()
+        request = Request(method, params, answered.set, feed)
+        with self._session.calling(request):
+            answered.wait(timeout_s)
+            return request.outcome(timeout_s)
+
+    def _write(self) -> None:
+        assert self._process.stdin is not None
+        # A broken pipe means that the process has exited, which `_read` reports.
+        with suppress(OSError), self._process.stdin as pipe:
+            while line := self._outbox.get():
+                pipe.write(line)
+                pipe.flush()
+
+    def _read(self) -> None:
+        assert self._process.stdout is not None
+        with self._process.stdout as lines:
+            for line in lines:
+                self._session.receive(line)
+        self._outbox.put(None)
+        self._session.end(self._process.wait())
+
+    def _read_log(self, log: Log) -> None:
+        assert self._process.stderr is not None
+        with self._process.stderr as lines:
+            for line in lines:
+                forward(log, line)
+
+
+def _start_thread(run: Callable[[], None]) -> threading.Thread:
+    thread = threading.Thread(target=run, name="kukuri-sidecar", daemon=True)
+    thread.start()
+    return thread

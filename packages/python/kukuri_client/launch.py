@@ -1,0 +1,47 @@
+"""How both clients start and stop the process."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Union
+
+from kukuri_client.find import find_sidecar
+
+if TYPE_CHECKING:
+    from kukuri_client.logs import Log
+
+GRACE_S = 2.0  # how long each step of `close` waits
+
+Command = Union[Sequence[str], "os.PathLike[str]"]
+
+
+def arguments(command: Command | None) -> list[str]:
+    """Return the argument list for a path, a whole command, or by default the program that is found."""
+    command = command or find_sidecar()
+    return [os.fspath(command)] if isinstance(command, (str, os.PathLike)) else list(command)
+
+
+def options(env: dict[str, str] | None, log: Log | None) -> dict[str, Any]:
+    """Return the keyword arguments for ``subprocess.Popen`` or ``anyio.open_process``."""
+    return {
+        "stdin": subprocess.PIPE,
+        "stdout": subprocess.PIPE,
+        "stderr": None if log is None else subprocess.PIPE,
+        "env": env,
+        "start_new_session": True,  # Ctrl-C reaches only the application, which then closes the sidecar
+        "creationflags": getattr(subprocess, "CREATE_NO_WINDOW", 0),
+    }
+
+
+def kill(pid: int) -> None:
+    """Kill the process and, except on Windows, its process group."""
+    with suppress(OSError):  # the process may have exited just now
+        if sys.platform == "win32":
+            os.kill(pid, signal.SIGTERM)
+        else:
+            os.killpg(pid, signal.SIGKILL)

@@ -1,0 +1,105 @@
+"""What a kept sidecar remembers across restarts, for both clients. It is thread-safe and never waits."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable
+from typing import Generic, Protocol, TypeVar
+
+from kukuri_client.feed import Feed
+from kukuri_client.session import Request, Session
+
+FIRST_PAUSE_S = 1.0
+LONGEST_PAUSE_S = 30.0
+GOOD_LIFE_S = 60.0  # a process that runs this long resets the backoff
+
+OnDown = Callable[[Exception, float], object]
+
+
+class _HasSession(Protocol):
+    _session: Session
+
+
+Client = TypeVar("Client", bound=_HasSession)
+
+
+class Restarts(Generic[Client]):
+    """Tracks the latest process, the feeds and the backoff. ``wake`` is called when waiters can proceed."""
+
+    def __init__(self, first_pause_s: float, wake: Callable[[], None]) -> None:
+        self.latest: Client | None = None
+        self.is_closed = False
+        self._first_pause_s = self._pause_s = first_pause_s
+        self._wake = wake
+        self._prepared: Client | None = None
+        self._prepared_at: float | None = None
+        self._feeds: list[Feed] = []
+        self._lock = threading.RLock()
+
+    def ready(self) -> Client | None:
+        """Return the process if it is prepared and running. Raises RuntimeError after ``close``."""
+        self._require_open()
+        process = self._prepared
+        return process if process and not process._session.exit else None
+
+    def add(self, feed: Feed) -> Callable[[], bool]:
+        """Subscribe a feed now and after every restart. Return a predicate: has the sidecar answered?"""
+        json.dumps(feed.params)  # params that are not JSON must fail here, not at every restart
+        with self._lock:
+            self._feeds = [*self._open_feeds(), feed]
+            if self.is_closed:
+                feed.end()
+            elif self.latest:
+                request = self._subscribe(self.latest, feed)
+                return lambda: request.is_done
+            return lambda: True
+
+    def on_spawned(self, process: Client) -> None:
+        """Subscribe all feeds at a new process, which handles these requests before `initialize`."""
+        with self._lock:
+            self._require_open()
+            if self.latest:
+                for feed in self._open_feeds():
+                    self.latest._session.resume_after_exit(feed)
+            self.latest = process
+            for feed in self._open_feeds():
+                self._subscribe(process, feed)
+
+    def on_prepared(self) -> None:
+        """Let calls through to the latest process."""
+        self._prepared, self._prepared_at = self.latest, time.monotonic()
+        self._wake()
+
+    def next_pause_s(self) -> float:
+        """Return the delay before the next start, and double the delay that follows it."""
+        if self._prepared_at is not None and time.monotonic() - self._prepared_at >= GOOD_LIFE_S:
+            self._pause_s = self._first_pause_s
+        self._prepared_at = None
+        pause_s, self._pause_s = self._pause_s, min(2 * self._pause_s, LONGEST_PAUSE_S)
+        return pause_s
+
+    def close(self) -> Client | None:
+        """Refuse further calls and restarts. Return the process that the caller must close."""
+        with self._lock:
+            self.is_closed = True
+        self._wake()
+        return self.latest
+
+    def end_feeds(self) -> None:
+        """End all loops over events. Call this after the last process has exited."""
+        for feed in self._feeds:
+            feed.end()
+
+    def _require_open(self) -> None:
+        if self.is_closed:
+            raise RuntimeError("this sidecar was closed")
+
+    def _open_feeds(self) -> list[Feed]:
+        return [feed for feed in self._feeds if not feed.has_ended]
+
+    def _subscribe(self, process: Client, feed: Feed) -> Request:
+        request = Request("events.subscribe", feed.params, self._wake, feed)
+        process._session.send(request)
+        return request

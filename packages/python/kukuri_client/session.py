@@ -1,0 +1,166 @@
+"""JSON-RPC with one sidecar process, for both clients. It is thread-safe, does no I/O and never waits."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from kukuri_client.errors import RpcError, SidecarExit
+from kukuri_client.feed import Feed
+
+TIMEOUT_S = 30.0
+
+Json = dict[str, Any]  # any JSON object; rpc-schema/README.md has every field
+
+
+@dataclass
+class Request:
+    """One call and its outcome. ``wake`` is called when the outcome is known."""
+
+    method: str
+    params: Mapping[str, Any]
+    wake: Callable[[], None] = lambda: None
+    feed: Feed | None = None  # receives the events if the call is `events.subscribe`
+    is_done: bool = False
+    result: Any = None
+    error: Exception | None = None
+
+    def finish(self, result: Any, error: Exception | None) -> None:
+        """Store the outcome and wake the caller."""
+        self.result, self.error, self.is_done = result, error, True
+        self.wake()
+
+    def outcome(self, timeout_s: float) -> Any:
+        """Return the result or raise the error, after the caller has waited for up to ``timeout_s``."""
+        if not self.is_done:
+            raise TimeoutError(f"{self.method}: no answer within {timeout_s} s")
+        if self.error:
+            raise self.error
+        return self.result
+
+
+class Session:
+    """Routes responses to requests and events to feeds. ``write`` queues a line and must not block."""
+
+    def __init__(self, write: Callable[[bytes], None]) -> None:
+        self.exit: SidecarExit | None = None
+        self.is_closing = False
+        self._write = write
+        self._ids = itertools.count(1)
+        self._requests: dict[int, Request] = {}
+        # Both tables are keyed by subscription number. A subscription made with `call` has no feed.
+        self._filters: dict[int, Mapping[str, Any]] = {}
+        self._feeds: dict[int, Feed] = {}
+        self._lock = threading.RLock()
+
+    def send(self, request: Request) -> int:
+        """Send a request and return its id. If the process has exited, the request fails at once."""
+        with self._lock:
+            number = next(self._ids)
+            if self.exit:
+                request.finish(None, self.exit)
+            else:
+                self._send({"id": number, "method": request.method, "params": request.params})
+                self._requests[number] = request
+            return number
+
+    @contextmanager
+    def calling(self, request: Request) -> Iterator[None]:
+        """Send a request, and cancel it if the block raises (on a time-out, Ctrl-C or task cancellation)."""
+        number = self.send(request)
+        try:
+            yield
+        except BaseException:
+            with self._lock:
+                if request.feed:
+                    # The request stays pending, because only its response has the number to unsubscribe.
+                    request.feed.close()
+                elif self._requests.pop(number, None):
+                    self._send({"method": "$/cancelRequest", "params": {"id": number}})
+            raise
+
+    def receive(self, line: bytes) -> None:
+        """Handle a line of the sidecar's stdout."""
+        message = json_object(line)
+        with self._lock:
+            if message.get("method") == "event":
+                if feed := self._feeds.get(message["params"]["subscription"]):
+                    feed.push(message["params"])
+            elif message.get("id") is None and "error" in message:
+                # The sidecar could not read a request and cannot say which, so all pending requests fail.
+                while self._requests:
+                    self._answer(self._requests.popitem()[1], message)
+            elif request := self._requests.pop(message.get("id", 0), None):
+                self._answer(request, message)
+
+    def end(self, code: int) -> None:
+        """Report the exit of the process to all requests and feeds."""
+        with self._lock:
+            self.exit = self.exit or SidecarExit(code)
+            while self._requests:
+                self._requests.popitem()[1].finish(None, self.exit)
+            for feed in self._feeds.values():
+                if not feed.is_kept:
+                    feed.end(None if self.is_closing else self.exit)
+
+    def resume_after_exit(self, feed: Feed) -> None:
+        """If ``feed`` still waits to resume a subscription of this dead process, resume it locally.
+
+        The feed inherits the subscription's filter and unread events.
+        """
+        with self._lock:
+            number = feed.params.get("subscription", 0)
+            if number in self._filters:
+                if previous := self._feeds.pop(number, None):
+                    for event in previous.close():
+                        feed.push(event)
+                self._attach(feed, number)
+
+    def _send(self, message: Json) -> None:
+        self._write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
+
+    def _answer(self, request: Request, response: Json) -> None:
+        error = RpcError(request.method, response["error"]) if response.get("error") else None
+        if error:
+            if request.feed:
+                request.feed.end(error)
+        elif request.method == "events.subscribe":
+            number = response["result"]["subscription"]
+            self._filters.setdefault(number, request.params)
+            if request.feed:
+                self._attach(request.feed, number)
+        elif request.method == "events.unsubscribe":
+            self._filters.pop(request.params["subscription"], None)
+            if feed := self._feeds.pop(request.params["subscription"], None):
+                feed.end()
+        request.finish(response.get("result"), error)
+
+    def _attach(self, feed: Feed, number: int) -> None:
+        if previous := self._feeds.pop(number, None):
+            previous.close()
+        self._feeds[number] = feed
+        # A restarted sidecar knows neither `subscription` nor `after_seq`, so the feed keeps only the filter.
+        feed.id, feed.params = number, self._filters.get(number, {})
+        feed.unsubscribe = lambda: self._unsubscribe(feed, number)
+        if feed.has_ended:
+            feed.unsubscribe()
+
+    def _unsubscribe(self, feed: Feed, number: int) -> None:
+        with self._lock:
+            if self._feeds.get(number) is feed:
+                del self._feeds[number]
+                self.send(Request("events.unsubscribe", {"subscription": number}))
+
+
+def json_object(line: bytes) -> Json:
+    """Parse a line. Anything but a JSON object, such as a wrapper script's output, gives an empty dict."""
+    try:
+        value = json.loads(line)
+    except ValueError:
+        return {}
+    return value if isinstance(value, dict) else {}
