@@ -43,6 +43,10 @@ def test_an_error_without_an_id_fails_the_open_call(sidecar: Sidecar) -> None:
     assert sidecar.call("echo", n=1) == {"n": 1}
 
 
+def test_lines_that_are_not_json_are_skipped(sidecar: Sidecar) -> None:
+    assert sidecar.call("garbage") == "still here"
+
+
 def test_a_time_out_cancels_at_the_sidecar_and_leaves_the_line_usable(sidecar: Sidecar) -> None:
     with pytest.raises(TimeoutError, match=r"never: no answer within 0\.05 s"):
         sidecar.call("never", timeout_s=0.05)
@@ -113,13 +117,21 @@ def status(pid: int) -> str:
 
 def test_the_page_is_right_in_its_types_and_a_slip_is_found(tmp_path: Path) -> None:
     """What an editor tells: a wrong method, a missing param, a field of another event."""
-    (code,) = re.findall(r"```python\n(.*?)```", (ROOT / "packages/python/README.md").read_text(), re.DOTALL)
-    slips = ['    sidecar.call("topic.joinn")', '    sidecar.call("topic.publish")', '    event["nope"]']
-    app = tmp_path / "app.py"
-    app.write_text("\n".join([code, *slips]))
-    check = [sys.executable, "-m", "mypy", "--strict", "--config-file=", f"--cache-dir={tmp_path}", str(app)]
+    page = (ROOT / "packages/python/README.md").read_text("utf-8")
+    blocking, asynchronous = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    calls = ['call("topic.joinn")', 'call("topic.publish")', "subscribe(typs=[])"]
+    apps = {
+        "app.py": (blocking, [*(f"sidecar.{call}" for call in calls), 'event["nope"]']),
+        "async_app.py": (
+            asynchronous + "async def slips(sidecar: Sidecar) -> None:\n",
+            [*(f"await sidecar.{call}" for call in calls), 'sidecar.call("ping")'],
+        ),
+    }
+    expected = set()
+    for name, (code, slips) in apps.items():
+        (tmp_path / name).write_text(code + "".join(f"    {slip}\n" for slip in slips), "utf-8")
+        expected |= {f"{name}:{line}" for line, _ in enumerate(slips, code.count("\n") + 1)}
+    check = [sys.executable, "-m", "mypy", "--strict", "--config-file=", *apps]
     env = {**os.environ, "MYPYPATH": str(ROOT / "packages" / "python")}
-    done = subprocess.run(check, env=env, capture_output=True, text=True)
-    wrong = {int(line) for line in re.findall(r"app\.py:(\d+): error", done.stdout)}
-    first = code.count("\n") + 2
-    assert wrong == {first, first + 1, first + 2}, done.stdout
+    done = subprocess.run(check, cwd=tmp_path, env=env, capture_output=True, text=True)
+    assert set(re.findall(r"(\S+:\d+): error", done.stdout)) == expected, done.stdout

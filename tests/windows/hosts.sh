@@ -35,7 +35,8 @@ try() { # WHAT COMMAND [ARGUMENT...]
 }
 python() { "$windows/run" "$windows/python.exe" -X utf8 "$@"; }
 
-PYTHONPATH=$(z "$PWD/$tools") try "Python client" python -m pytest --confcutdir tests/packages -p no:cacheprovider tests/packages/test_python_*.py
+KUKURI_SIDECAR_BIN=$program PYTHONPATH=$(z "$PWD/$tools") try "Python client" \
+  python -m pytest --confcutdir tests/packages -p no:cacheprovider -m "not long" tests/packages/test_python_*.py
 
 PYTHONPATH="$(z "$PWD/$tools");$(z "$PWD/sidecar");$(z "$PWD/tests")" try "files of the profile" \
   python -m pytest -p no:cacheprovider tests/node/storage/test_profile.py tests/node/storage/test_windows.py

@@ -90,7 +90,7 @@ class KeptSidecar:
     def _launch(self) -> None:
         process = self._spawn()
         try:
-            self._restarts.on_spawned(process)
+            self._waiters.until(self._restarts.on_spawned(process), TIMEOUT_S)
             self._prepare(process)
         except BaseException:
             process.close()

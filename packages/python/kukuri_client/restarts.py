@@ -56,16 +56,16 @@ class Restarts(Generic[Client]):
                 return lambda: request.is_done
             return lambda: True
 
-    def on_spawned(self, process: Client) -> None:
-        """Subscribe all feeds at a new process, which handles these requests before `initialize`."""
+    def on_spawned(self, process: Client) -> Callable[[], bool]:
+        """Subscribe all feeds at a new process. Return a predicate: has the sidecar answered them all?"""
         with self._lock:
             self._require_open()
             if self.latest:
                 for feed in self._open_feeds():
                     self.latest._session.resume_after_exit(feed)
             self.latest = process
-            for feed in self._open_feeds():
-                self._subscribe(process, feed)
+            requests = [self._subscribe(process, feed) for feed in self._open_feeds()]
+        return lambda: all(request.is_done for request in requests)
 
     def on_prepared(self) -> None:
         """Let calls through to the latest process."""

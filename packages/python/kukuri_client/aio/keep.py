@@ -84,7 +84,7 @@ class AsyncKeptSidecar:
         process = self._spawn()
         await process._start(tasks)
         try:
-            self._restarts.on_spawned(process)
+            await self._waiters.until(self._restarts.on_spawned(process), TIMEOUT_S)
             await self._prepare(process)
         except BaseException:
             await process.close()
