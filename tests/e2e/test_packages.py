@@ -172,8 +172,10 @@ def test_no_client_takes_a_command_of_npm_or_pip_for_the_program(
     path = os.pathsep.join([*map(str, shims), bare["PATH"]])
     env = {**bare, "PATH": path, "PYTHONPATH": str(ROOT / "packages" / "python")}
     npm_command = shims[0] / "kukuri-sidecar"
-    for client in ([npm_command, "--version"], [sys.executable, "-c", FIND]):
-        alone = run(client, env)
+    (of_wheel,) = shims[1].parent.glob("lib/*/site-packages/kukuri_client/sidecar/kukuri-sidecar")
+    assert run([sys.executable, "-c", FIND], env).stdout == f"{of_wheel}\n"
+    without_pip = {**env, "PATH": str(shims[0])}
+    for alone in (run([npm_command, "--version"], env), run([sys.executable, "-c", FIND], without_pip)):
         assert (alone.returncode, alone.stdout) == (1, "")
         assert "the program itself" in alone.stderr
 
@@ -182,7 +184,8 @@ def test_no_client_takes_a_command_of_npm_or_pip_for_the_program(
 
     env["PATH"] += os.pathsep + str(Path(program).parent)
     assert run([npm_command, "--version"], env).stdout == f"kukuri-sidecar {__version__}\n"
-    assert run([sys.executable, "-c", FIND], env).stdout == f"{program}\n"
+    without_pip["PATH"] += os.pathsep + str(Path(program).parent)
+    assert run([sys.executable, "-c", FIND], without_pip).stdout == f"{program}\n"
 
 
 def test_without_its_program_each_says_what_to_do(bare: dict[str, str], tmp_path: Path) -> None:

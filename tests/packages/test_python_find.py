@@ -57,6 +57,16 @@ def test_the_order_and_an_error_that_names_every_place(tmp_path: Path, name: str
         assert str(part) in error
 
 
+@pytest.mark.parametrize("site", ["lib/python3.12/site-packages", "Lib/site-packages"])
+def test_a_launcher_on_path_leads_to_a_global_install(tmp_path: Path, site: str) -> None:
+    launcher = put(tmp_path / "bin" / PROGRAM, b"#!python\n")
+    env = {"PYTHONPATH": str(CLIENT.parent), "PATH": str(launcher.parent)}
+    put(tmp_path / site / "kukuri_sidecar/cli.py")
+    assert output(sys.executable, "-Sc", FIND, **env) == str(launcher)
+    program = put(tmp_path / site / "kukuri_client/sidecar" / PROGRAM)
+    assert output(sys.executable, "-Sc", FIND, **env) == str(program)
+
+
 def test_a_frozen_app_prefers_its_resources_to_the_folder_of_its_executable(tmp_path: Path) -> None:
     frozen = "import sys; sys.frozen = True; _, sys._MEIPASS, sys.executable = sys.argv; "
     line = [sys.executable, "-Sc", frozen + FIND, tmp_path / "_internal", tmp_path / "app"]

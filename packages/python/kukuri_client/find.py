@@ -42,6 +42,8 @@ def find_sidecar() -> str:
             searched.append(f"PATH: no {path}")
         elif os.access(path, os.R_OK | os.X_OK) and is_frozen(path):
             return str(path)
+        elif program := _behind_launcher(path):
+            return str(program)
         else:
             searched.append(f"PATH: {path} is not executable, or is a launcher and not the program itself")
     places = "".join(f"  {line}\n" for line in dict.fromkeys(searched))
@@ -71,6 +73,17 @@ def _application_folders() -> Iterator[Path]:
     if script and script != "<stdin>":
         folder = Path(script).resolve().parent
         yield folder.parent if folder.is_file() else folder  # a zipapp's script is app.pyz/__main__.py
+
+
+def _behind_launcher(launcher: Path) -> Path | None:
+    """Return the program of the Python environment that a launcher belongs to, as after `pipx install`."""
+    prefix = launcher.resolve().parent.parent
+    for site in (*prefix.glob("lib/python*/*-packages"), prefix / "Lib/site-packages"):
+        if (program := site / "kukuri_client/sidecar" / PROGRAM).is_file():
+            return program
+        if (site / "kukuri_sidecar/cli.py").is_file():
+            return launcher  # after an install from source, this command runs the sidecar's own code
+    return None
 
 
 def is_frozen(path: Path) -> bool:
