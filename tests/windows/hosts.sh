@@ -35,8 +35,9 @@ try() { # WHAT COMMAND [ARGUMENT...]
 }
 python() { "$windows/run" "$windows/python.exe" -X utf8 "$@"; }
 
+# Trio cannot start under Wine 8, which lacks a socket ioctl that it needs.
 KUKURI_SIDECAR_BIN=$program PYTHONPATH=$(z "$PWD/$tools") try "Python client" \
-  python -m pytest --confcutdir tests/packages -p no:cacheprovider -m "not long" tests/packages/test_python_*.py
+  python -m pytest --confcutdir tests/packages -p no:cacheprovider -m "not long" -k "not trio" tests/packages/test_python_*.py
 
 PYTHONPATH="$(z "$PWD/$tools");$(z "$PWD/sidecar");$(z "$PWD/tests")" try "files of the profile" \
   python -m pytest -p no:cacheprovider tests/node/storage/test_profile.py tests/node/storage/test_windows.py
