@@ -1356,7 +1356,7 @@ export interface TopicInvalidEvent {
 }
 
 /** Params of `topic.join`. Give exactly one of `topic` and `topic_id`. */
-export type TopicJoinParams = ({ topic: string } | { topic_id: string }) & {
+export interface TopicJoinParams {
   /** Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter. Default: null. */
   topic?: string | null;
   /** How the topic id is computed from the name; all members must use the same. `blake3`: BLAKE3 of the name. `kukuri_hint`: BLAKE3 of "hint/" and the name. `sha512`: first 32 bytes of SHA-512, as distributed-topic-tracker does. `folded`, for names that people type: BLAKE3 of the name with case, width, spacing and variants of signs such as the tilde folded. Default: "blake3". */
@@ -1580,7 +1580,7 @@ export interface Methods {
 /** Methods of which no param is required. */
 export type MethodWithoutParams = {
   [M in keyof Methods]: {} extends Methods[M]['params'] ? M : never
-}[keyof Methods];
+}[Exclude<keyof Methods, 'topic.join'>];
 
 /** Notifications from the sidecar. */
 export interface Notifications {

@@ -1659,6 +1659,11 @@ class AsyncCall(Protocol):
         """List the peers that this node knows, connected or not."""
     @overload
     async def __call__(
+        self, method: Literal["peer.send"], /, *, timeout_s: float = ..., **params: Unpack[PeerSendParams]
+    ) -> PeerSendResult:
+        """Send a message to one sidecar, dialling it if necessary. No shared topic is needed."""
+    @overload
+    async def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]
     ) -> TopicJoinResult:
         """Join a topic, or update the options of a joined topic."""

@@ -167,8 +167,10 @@ def test_an_app_in_an_asar_archive_starts_the_unpacked_program(project: EmptyPro
 @pytest.mark.parametrize("module", ["node16", "preserve"])
 def test_a_call_without_its_params_does_not_compile(npm: EmptyProject, module: str) -> None:
     right = ['"ping"', '"topic.list"', '"topic.join", { topic: "t" }', '"topic.join", { topic_id: "00" }']
-    wrong = ['"topic.join"', '"topic.join", {}', '"topic.join", { mode: "signed" }', '"topic.publish"']
-    lines = ['import { Sidecar } from "kukuri-sidecar";']
+    wrong = ['"topic.join"', '"topic.publish"']
+    lines = ['import { Sidecar, type TopicJoinParams } from "kukuri-sidecar";']
+    lines.append("interface Room extends TopicJoinParams {}")  # programs of release 0.1.0 may do this
+    right.append('"topic.join", { topic: "t" } as Room')
     for sidecar in ("Sidecar.spawn()", "Sidecar.keep(async () => {})"):
         lines += [f"{sidecar}.call({arguments});" for arguments in right]
         lines += [f"// @ts-expect-error\n{sidecar}.call({arguments});" for arguments in wrong]

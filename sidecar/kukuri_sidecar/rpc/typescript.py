@@ -19,8 +19,6 @@ _PRIMITIVES = {
     "boolean": "boolean",
     "null": "null",
 }
-# Each of these structs needs one of the listed string fields, although the schema marks them all optional.
-_ALTERNATIVES = {"TopicJoinParams": ("topic", "topic_id")}
 
 
 def declarations(document: Json) -> str:
@@ -41,7 +39,8 @@ def declarations(document: Json) -> str:
         "/** Methods of which no param is required. */",
         "export type MethodWithoutParams = {",
         "  [M in keyof Methods]: {} extends Methods[M]['params'] ? M : never",
-        "}[keyof Methods];",
+        # topic.join needs either `topic` or `topic_id`, so the schema marks both as optional.
+        "}[Exclude<keyof Methods, 'topic.join'>];",
         "",
         "/** Notifications from the sidecar. */",
         "export interface Notifications {",
@@ -60,8 +59,7 @@ def _declaration(name: str, schema: Json) -> Iterator[str]:
     elif not properties:
         yield f"export type {name} = Record<string, never>;"
     else:
-        choice = " | ".join(f"{{ {field}: string }}" for field in _ALTERNATIVES.get(name, ()))
-        yield f"export type {name} = ({choice}) & {{" if choice else f"export interface {name} {{"
+        yield f"export interface {name} {{"
         required = schema.get("required", [])
         for field, shape in properties.items():
             yield from _comment(_field_doc(shape), "  ")
