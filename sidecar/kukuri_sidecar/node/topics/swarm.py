@@ -209,7 +209,7 @@ class Swarm:
         return view.passive if view else ()
 
     def is_duplicate(self, topic_id: TopicId, message_id: MessageId, now: float) -> bool:
-        """Return whether members of a joined topic would drop this message because they have seen its id."""
+        """Return whether we saw this message id recently. If so, other peers would drop it as a repeat."""
         return self._core.is_duplicate(topic_id, message_id, now)
 
     def needs(self, peer: EndpointId) -> bool:

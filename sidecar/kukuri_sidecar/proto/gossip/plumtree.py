@@ -420,7 +420,7 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Choose the message whose duplicates trigger Prunes: this new message or the previous choice."""
+        """Track the smallest message id of this interval; only its duplicates cause Prunes (``_steers``)."""
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):

@@ -69,7 +69,7 @@ class ShuffleBuilder:
 
 
 def _size(node: PeerWithData) -> int:
-    """Return the encoded size of ``node``: id, option tag, and length and bytes of its data."""
+    """Return the encoded size of ``node``: 32-byte id, 1-byte "has data" flag, length-prefixed data."""
     if node.data is None:
         return 33
     return 33 + (1 if len(node.data) < 1 << 7 else 2) + len(node.data)

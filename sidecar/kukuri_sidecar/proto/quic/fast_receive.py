@@ -250,8 +250,8 @@ class FastReceive(MultipathConnection):
     def _record(self, begin: int, end: int, first: int, eliciting: int, now: float) -> None:
         """Mark packet numbers ``begin`` to ``end - 1`` as received, and schedule an ACK if needed.
 
-        ``eliciting`` counts the ack-eliciting packets among them. ``first`` is the first header byte, which
-        carries the spin bit.
+        ``eliciting`` counts the ack-eliciting packets among them. ``first`` is byte 0 of the newest packet,
+        which carries the spin bit.
         """
         _, space = self._receiving
         newest, expected = end - 1, space.largest_received_packet + 1
