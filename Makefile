@@ -293,5 +293,5 @@ windows: setup dist/win-64/start .cache/debian/.ready ## [ARGS=tests/e2e/test_to
 	@tests/peers/build_rust_peers.sh >/dev/null
 	@rm -rf .cache/wine # a registry for each network namespace of the last run
 	PATIENCE=4 KUKURI_SIDECAR_BIN=$(CURDIR)/tests/windows/kukuri-sidecar PYTHONPATH=sidecar:tests \
-		$(PY) -m pytest -p windows.known -m "not slow" $(or $(ARGS),tests/e2e tests/interop/test_rust_gossip.py)
+		$(PY) -m pytest -p windows.known -m "not slow" $(or $(ARGS),tests/e2e tests/inputs tests/interop/test_rust_gossip.py)
 	$(if $(ARGS),,tests/windows/hosts.sh)

@@ -128,5 +128,6 @@ async def test_a_relay_restarts_with_a_damaged_store(tmp_path: Path) -> None:
     async with serving("pkarr-relay", "--store", str(file), command=command()) as relay:
         (address,) = relay.line["addresses"]
         statuses = [await anyio.to_thread.run_sync(status_of, address, one.public_key) for one in packets]
+        relay.process.terminate()  # Under Wine, `serve` does not see a Linux pipe close.
     assert statuses == [404, 200]
     assert (tmp_path / "store.corrupt").read_bytes() == data

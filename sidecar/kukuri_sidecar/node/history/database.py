@@ -43,7 +43,8 @@ class HistoryDatabase:
                 return {}
             with self._transaction() as database:
                 check_pages(database)
-                rows = dict(_checked(row) for row in database.execute(_SELECT))
+                # An unfinished cursor would keep the file open, and Windows cannot rename an open file.
+                rows = dict(map(_checked, database.execute(_SELECT).fetchall()))
         except (sqlite3.Error, OSError, StorageError, ValueError) as exc:
             # sqlite3 raises ValueError if a damaged file contains a name that is not valid UTF-8.
             rows = self._salvage()
