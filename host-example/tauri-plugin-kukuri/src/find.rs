@@ -1,6 +1,7 @@
-//! Where the program is. What is named must be there; of the other places the first that has it counts.
+//! Finds the program, in the same order as the Node and Python clients.
 
 use std::env::{self, consts::EXE_SUFFIX};
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -11,29 +12,48 @@ use crate::error::{Error, Result};
 /// PyInstaller's mark at the end of what it makes.
 const FROZEN: &[u8] = b"MEI\x0c\x0b\x0a\x0b\x0e";
 
-/// `option`, `$KUKURI_SIDECAR_BIN`, `sidecar/` of the app's resources, beside the app's own program, `$PATH`.
+/// Tries `option`, `$KUKURI_SIDECAR_BIN`, the app's bundle and `$PATH`. The crate itself contains no program.
 pub(crate) fn find(option: Option<&Path>, resources: Option<&Path>) -> Result<PathBuf> {
-    let variable = env::var_os("KUKURI_SIDECAR_BIN").filter(|path| !path.is_empty());
-    for (what, path) in [
-        ("option `program`", option.map(Path::to_owned)),
-        ("KUKURI_SIDECAR_BIN", variable.map(PathBuf::from)),
-    ] {
+    let variable = env::var_os("KUKURI_SIDECAR_BIN").filter(|path| !path.is_empty()).map(PathBuf::from);
+    let bundled = places(env::current_exe().ok().as_deref(), resources);
+    search(option, variable.as_deref(), &bundled, &env::var_os("PATH").unwrap_or_default())
+}
+
+fn search(
+    option: Option<&Path>,
+    variable: Option<&Path>,
+    bundled: &[PathBuf],
+    search_path: &OsStr,
+) -> Result<PathBuf> {
+    let mut tried = Vec::new();
+    for (what, path) in [("option `program`", option), ("KUKURI_SIDECAR_BIN", variable)] {
         match path {
-            Some(path) if path.is_file() => return Ok(path),
-            Some(path) => return Err(missing(format!("{what}: no program at {}", path.display()))),
-            None => {}
+            Some(path) if path.is_file() => return Ok(path.to_owned()),
+            Some(path) => {
+                let path = path.display();
+                return Err(missing(format!("{what}: no program at {path}; name the executable file")));
+            }
+            None => tried.push(format!("{what} (not set)")),
         }
     }
-    let places = places(env::current_exe().ok().as_deref(), resources);
-    let on_path = env::var_os("PATH").unwrap_or_default();
-    let on_path = env::split_paths(&on_path).map(|folder| folder.join(with_suffix("kukuri-sidecar")));
-    let mut all = places.iter().cloned().chain(on_path);
-    all.find(|path| is_frozen(path)).ok_or_else(|| {
-        let tried: String = places.iter().map(|path| format!("\n{}", path.display())).collect();
-        missing(format!(
-            "kukuri-sidecar is neither on PATH nor here; bundle it, or set KUKURI_SIDECAR_BIN{tried}"
-        ))
-    })
+    let on_path = env::split_paths(search_path).map(|folder| folder.join(with_suffix("kukuri-sidecar")));
+    for path in bundled.iter().cloned().chain(on_path) {
+        if is_frozen(&path) {
+            return Ok(path);
+        }
+        let remark = if path.exists() { " (exists, but is not the program itself)" } else { "" };
+        let line = format!("{}{remark}", path.display());
+        if !tried.contains(&line) {
+            tried.push(line);
+        }
+    }
+    Err(missing(format!(
+        "kukuri-sidecar was not found. Looked at:\n  {}\nRun `make packages` in its repository, unpack the \
+         archive for {} as src-tauri/sidecar/ and add that folder to `bundle.resources`; or set \
+         KUKURI_SIDECAR_BIN.",
+        tried.join("\n  "),
+        target_triple().unwrap_or_default(),
+    )))
 }
 
 /// Tell the program from the commands of this name that npm and pip make, which would look for it in their turn.
@@ -70,6 +90,45 @@ fn missing(message: String) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn places_are_tried_in_order_and_the_error_names_them_all() {
+        let root = env::temp_dir().join(format!("kukuri-order-{}", std::process::id()));
+        let [option, variable, bundled, shim, on_path] = ["option", "variable", "bundled", "shim", "path"]
+            .map(|name| {
+                fs::create_dir_all(root.join(name)).unwrap();
+                let file = root.join(name).join(with_suffix("kukuri-sidecar"));
+                fs::write(&file, FROZEN).unwrap();
+                file
+            });
+        fs::write(&shim, "#!/usr/bin/env node").unwrap();
+        let path = env::join_paths(["shim", "path", "path"].map(|name| root.join(name))).unwrap();
+        let find = |option, variable| search(option, variable, std::slice::from_ref(&bundled), &path);
+
+        for (first, second, file) in
+            [(Some(&*option), Some(&*variable), &option), (None, Some(&*variable), &variable)]
+        {
+            assert_eq!(&find(first, second).unwrap(), file);
+            fs::remove_file(file).unwrap();
+            assert!(find(first, second).unwrap_err().message.contains(file.to_str().unwrap()));
+        }
+        for file in [&bundled, &on_path] {
+            assert_eq!(&find(None, None).unwrap(), file);
+            fs::remove_file(file).unwrap();
+        }
+        let message = find(None, None).unwrap_err().message;
+        let listed: Vec<_> = message.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+        let expected = [
+            "option `program` (not set)",
+            "KUKURI_SIDECAR_BIN (not set)",
+            bundled.to_str().unwrap(),
+            &format!("{} (exists, but is not the program itself)", shim.display()),
+            on_path.to_str().unwrap(),
+        ];
+        assert_eq!(listed, expected);
+        assert!(message.contains("`make packages`"));
+        fs::remove_dir_all(root).unwrap();
+    }
 
     #[test]
     fn bundles_have_it_as_a_folder_or_beside_the_app() {

@@ -286,3 +286,24 @@ async fn write(mut stdin: ChildStdin, mut lines: mpsc::Receiver<Vec<u8>>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    // The runtime has one thread, so both calls are open before the first byte is written.
+    #[tokio::test]
+    async fn an_error_with_a_null_id_rejects_all_open_calls() {
+        let process = Process::spawn(&crate::find::find(None, None).unwrap()).unwrap();
+        let ping = || process.call("ping", json!({}), None);
+        // These bytes corrupt the first request, so the sidecar never answers its id.
+        process.lines.lock().unwrap().as_ref().unwrap().try_send(b"{ not JSON ".to_vec()).unwrap();
+        let both = timeout(Duration::from_secs(60), async { tokio::join!(ping(), ping()) });
+        let (first, second) = both.await.expect("no call is left waiting");
+        assert_eq!([first.unwrap_err().kind, second.unwrap_err().kind], ["parse_error"; 2]);
+        ping().await.expect("later calls are answered");
+        process.close().await;
+    }
+}

@@ -84,6 +84,19 @@ fn calls_are_answered_and_refused() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn close_returns_after_the_process_has_exited() {
+    let app = ephemeral();
+    block_on(async {
+        let process = PathBuf::from(format!("/proc/{}", pid(&app).await));
+        assert!(process.exists());
+        app.kukuri().close().await;
+        assert!(!process.exists());
+        assert!(matches!(*app.kukuri().state().borrow(), State::Ended));
+    });
+}
+
+#[test]
 fn a_killed_sidecar_is_replaced_and_its_feeds_go_on() {
     let app = ephemeral();
     block_on(async {
