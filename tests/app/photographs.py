@@ -97,7 +97,7 @@ def session(one: Window) -> None:
     choose(one, name="Noa")
     one.wait("mark", lambda: one.run("return document.querySelector('.greeting .dot') !== null"))
     photograph(one, "welcome")
-    one.type("#first", "sourdough\ue007")
+    one.type("#join", "sourdough\ue007")
     one.wait("searches", lambda: "Looked" in one.text(".alone"))
     time.sleep(3)
     photograph(one, "alone")

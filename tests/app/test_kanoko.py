@@ -3,40 +3,95 @@
 import os
 import signal
 import subprocess
-from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from app.kanoko import SIDECAR, goes, invoke, private_dht, screen, sidecar_of, window
+from app.kanoko import SIDECAR, goes, invoke, sidecar_of, window
 from app.webdriver import Window
+from inputs.test_pasted_peers import PEER_FORMS
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.timeout(300)]
 TOPIC = "allotment gardens"
 
 
-@pytest.fixture(scope="module")
-def display() -> Iterator[str]:
-    with screen() as name:
-        yield name
-
-
-@pytest.fixture(scope="module")
-def network() -> Iterator[dict[str, str]]:
-    with private_dht() as env:
-        yield env
-
-
 def join(one: Window, topic: str = TOPIC) -> None:
     one.wait("page", lambda: one.text("h1"))
-    one.type("#first", f"{topic}\ue007")
+    one.type(".greeting input", f"{topic}\ue007")
     one.wait_for(topic, "header.topic")
 
 
 def say(one: Window, text: str) -> None:
     one.type(".composer textarea", f"{text}\ue007")
     one.wait_for(text, ".messages")
+
+
+def paste(one: Window, text: str) -> None:
+    """Replace the text of the join field as the clipboard would, and submit it."""
+    one.wait("page", lambda: one.text("h1"))
+    one.run(
+        "const field = document.querySelector('#join'); field.focus(); field.select();"
+        "document.execCommand('insertText', false, arguments[0]); field.form.requestSubmit()",
+        text,
+    )
+
+
+def invitation_of(one: Window) -> str:
+    one.click(".pages .invite")
+    text = one.wait("invitation", lambda: one.text(".ticket"))
+    one.click("dialog .close")
+    return str(text)
+
+
+def test_the_first_page_has_one_field(display: str, network: dict[str, str], tmp_path: Path) -> None:
+    with window(display, tmp_path, network) as one:
+        one.wait_for("this is you")
+        assert one.run("return document.querySelectorAll('input').length") == 1
+
+
+def test_a_typed_name_is_tidied_with_a_notice(display: str, network: dict[str, str], tmp_path: Path) -> None:
+    with window(display, tmp_path, network) as one:
+        paste(one, "cafe\u0301\u3000")
+        notice = one.wait("notice", lambda: one.text(".notice"))
+        assert "around the name were removed" in notice
+        assert "NFC" in notice
+        one.wait_for("caf\xe9", "header.topic")
+
+
+def test_the_status_line_agrees_with_the_network_page(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    with window(display, tmp_path, network) as one:
+        one.wait_for("this is you")
+        one.click("a[href='#network']")
+        one.wait_for("Everything works", ".verdict")
+        assert one.text(".me small") == "Ready"
+
+
+def test_an_invitation_brings_a_friend_into_the_topic(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    topic, env = "Night Trains 夜行", network | {"KUKURI_SIDECAR_ENABLE_DHT": "false"}
+    with window(display, tmp_path / "ada", env) as ada, window(display, tmp_path / "ben", env) as ben:
+        join(ada, topic)
+        invitation = invitation_of(ada)
+        paste(ben, PEER_FORMS["several"](invitation))
+        ben.wait_for(topic, "header.topic")
+        say(ben, "こんにちは")
+        ada.wait_for("こんにちは", ".messages")
+
+        # Each refusal clears the notice, so every form has to produce its own.
+        ticket = invitation.partition("=")[2]
+        for name, form in PEER_FORMS.items():
+            whole = ticket if "peer" in form("") else invitation
+            paste(ben, form(whole))
+            ben.wait(f"connection ({name})", lambda: "You are connected" in ben.text(".notice"))
+            paste(ben, form(whole[:-9]))
+            ben.wait_for("Copy all of it", ".refusal")
+        assert ben.text(".topics").strip() == topic
+        paste(ada, invitation)
+        ada.wait_for("your own invitation", ".refusal")
 
 
 def test_two_windows_meet_by_a_topics_name_and_talk(
@@ -53,6 +108,13 @@ def test_two_windows_meet_by_a_topics_name_and_talk(
         say(ben, "Since Tuesday, 火曜日から.")
         ada.wait_for("Since Tuesday, 火曜日から.", ".messages")
         ada.wait("acknowledgement", lambda: "on its way" not in ada.text(".messages"))
+        sides = "return [...document.querySelectorAll('.message')].map((m) => getComputedStyle(m).textAlign)"
+        assert [[side == "right" for side in one.run(sides)] for one in (ada, ben)] == [
+            [True, False],
+            [False, True],
+        ]
+        assert "One dot per person" in ada.text(".side")
+        assert "Each dot is a person" in ada.text(".around")
 
         # After a reload the page gets past messages from the sidecar.
         ada.run("localStorage.clear(); Storage.prototype.setItem = () => {}")

@@ -118,9 +118,9 @@ export class Live {
     }
   }
 
-  /** Returns the topic's id. */
-  async join(topic: string): Promise<string> {
-    const { topic_id } = await call("topic.join", { topic, mode: "signed", remember: true, history: HISTORY });
+  /** Returns the topic's id. `bootstrap` lists peers that are known to be in the topic. */
+  async join(topic: string, bootstrap: string[] = []): Promise<string> {
+    const { topic_id } = await call("topic.join", { topic, bootstrap, mode: "signed", remember: true, history: HISTORY });
     await this.look();
     return topic_id;
   }

@@ -6,6 +6,8 @@ import { en, type Words } from "./words/en.ts";
 import { ja } from "./words/ja.ts";
 
 export const LANGUAGES: Record<string, Words> = { en, ja };
+/** A notice stays long enough to read three sentences. */
+const NOTICE_MS = 10_000;
 
 /** Choices of this person, kept by the browser part of the app. */
 export interface Choices {
@@ -23,6 +25,9 @@ export class Shell {
   chosen: string | null = null;
   /** A sentence for a moment, read aloud too. */
   notice = "";
+  #noticeTimer: ReturnType<typeof setTimeout> | undefined;
+  /** Why the text in the join field was refused; empty if it was not. */
+  refusal = "";
   leaving = false;
   /** Names that people use, by key; found anew for each drawing. */
   names = new Map<string, string>();
@@ -92,10 +97,7 @@ export class Shell {
   say(notice: string) {
     this.notice = notice;
     this.draw();
-    setTimeout(() => {
-      if (this.notice !== notice) return;
-      this.notice = "";
-      this.draw();
-    }, 5000);
+    clearTimeout(this.#noticeTimer);
+    if (notice) this.#noticeTimer = setTimeout(() => this.say(""), NOTICE_MS);
   }
 }

@@ -1,9 +1,11 @@
 import { html, nothing } from "lit-html";
 
 import { type Shell } from "../shell.ts";
+import { status } from "../status.ts";
 import { around } from "./around.ts";
 import { dot } from "./dot.ts";
 import { invitation, openInvitation } from "./invite.ts";
+import { joinForm } from "./join.ts";
 import { network } from "./network.ts";
 import { settings } from "./settings.ts";
 import { talk } from "./talk.ts";
@@ -33,18 +35,10 @@ function side(shell: Shell) {
   const link = (at: "network" | "settings") => html`
     <a href="#${at}" aria-current=${page.at === at ? "page" : nothing}>${words.nav[at]}</a>
   `;
-  const join = async (event: SubmitEvent) => {
-    event.preventDefault();
-    const field = (event.target as HTMLFormElement).elements.namedItem("topic") as HTMLInputElement;
-    const topic = field.value.trim();
-    if (!topic) return;
-    field.value = "";
-    shell.go({ at: "topic", id: await shell.live.join(topic) });
-  };
   return html`
     <nav class="side" aria-label=${words.nav.label}>
       <a class="brand" href="#welcome">Kanoko</a>
-      <h2>${words.nav.topics}</h2>
+      ${world.topics.length ? html`<h2>${words.nav.topics}</h2>` : nothing}
       <ul class="topics">
         ${world.topics.map((topic) => {
           const unread = world.unread[topic.topic_id] ?? 0;
@@ -52,34 +46,25 @@ function side(shell: Shell) {
             <a href="#topic/${topic.topic_id}" aria-current=${shell.openTopic === topic.topic_id ? "page" : nothing}>
               <span class="name">${topic.name ?? topic.topic_id.slice(0, 12)}</span>
               ${unread ? html`<span class="unread" aria-label=${words.nav.unread(unread)}>${unread}</span>` : nothing}
-              <span class="knots" aria-hidden="true">${topic.neighbors.map(() => html`<i></i>`)}</span>
+              <span class="knots" role="img" aria-label=${words.topic.here(topic.neighbors.length)}>
+                ${topic.neighbors.map(() => html`<i></i>`)}
+              </span>
             </a>
           </li>`;
         })}
       </ul>
-      <form class="join" @submit=${join}>
-        <label for="join">${words.nav.join}</label>
-        <div>
-          <input id="join" name="topic" maxlength="80" autocomplete="off" placeholder=${words.nav.joinHint} />
-          <button aria-label=${words.nav.join}>+</button>
-        </div>
-      </form>
+      ${world.topics.some(({ neighbors }) => neighbors.length) ? html`<small class="legend">${words.nav.knots}</small>` : nothing}
+      ${page.at === "welcome" ? nothing : joinForm(shell, "+")}
       <div class="pages">
         ${link("network")} ${link("settings")}
         <button class="invite" @click=${() => openInvitation(shell)}>${words.nav.invite}</button>
       </div>
       <a class="me" href="#settings">
         ${shell.me ? dot(shell.me, 34) : nothing}
-        <span><b>${shell.me ? shell.ownName : "…"}</b><small>${words.online[whereWeAre(shell)]}</small></span>
+        <span><b>${shell.me ? shell.ownName : "…"}</b><small>${status(world, words)}</small></span>
       </a>
     </nav>
   `;
-}
-
-function whereWeAre({ world }: Shell) {
-  const { phase } = world.process;
-  if (phase !== "running") return phase;
-  return world.info?.online ?? "starting";
 }
 
 /** The sidecar itself does not run. */

@@ -49,6 +49,7 @@ export function around(shell: Shell, id: string) {
         )}
         ${shell.me ? svg`<g class="self"><circle r="38" class="halo"></circle><g transform="scale(.64)">${dotParts(shell.me)}</g></g>` : nothing}
       </svg>
+      <small class="legend">${words.around.legend}</small>
       <ul class="people">
         ${repeat(
           places,

@@ -1,7 +1,7 @@
 import { html } from "lit-html";
 import { encode } from "uqr";
 
-import { reasonOf } from "../live.ts";
+import { writeInvitation } from "../entry.ts";
 import type { Shell } from "../shell.ts";
 
 let ticket: string | null = null;
@@ -14,39 +14,22 @@ export async function openInvitation(shell: Shell) {
   shell.draw();
 }
 
-/** Our ticket, to scan or to paste, and a place for somebody else's. */
+/** Our invitation, to scan or to paste. It includes the open topic, if there is one. */
 export function invitation(shell: Shell) {
   const { words } = shell;
-  const connect = async (event: SubmitEvent) => {
-    event.preventDefault();
-    const form = event.target as HTMLFormElement;
-    const peer = (new FormData(form).get("peer") as string).trim();
-    if (!peer) return;
-    try {
-      await shell.live.connect(peer);
-      form.reset();
-      dialog().close();
-      shell.say(words.invite.connected);
-    } catch (error) {
-      shell.say(reasonOf(error));
-    }
-  };
+  const topic = shell.world.topics.find(({ topic_id }) => topic_id === shell.openTopic)?.name ?? null;
+  const text = ticket && writeInvitation(ticket, topic);
   return html`
     <dialog id="invitation" aria-labelledby="invitation-title">
-      <h2 id="invitation-title">${words.invite.title}</h2>
-      <p>${words.invite.text}</p>
-      ${ticket
+      <h2 id="invitation-title">${topic === null ? words.invite.title : words.invite.titleTo(topic)}</h2>
+      <p>${topic === null ? words.invite.text : words.invite.textTo}</p>
+      ${text
         ? html`
-            ${code(ticket, words.invite.ticket)}
-            <p class="ticket"><code>${ticket}</code></p>
-            <button class="strong" @click=${() => copy(shell, ticket!)}>${words.around.copy}</button>
+            ${code(text, words.invite.ticket)}
+            <p class="ticket"><code>${text}</code></p>
+            <button class="strong" @click=${() => copy(shell, text)}>${words.around.copy}</button>
           `
         : html`<p class="still">${words.invite.none}</p>`}
-      <form @submit=${connect}>
-        <label for="peer">${words.invite.used}</label>
-        <input id="peer" name="peer" autocomplete="off" placeholder=${words.invite.paste} />
-        <button>${words.invite.connect}</button>
-      </form>
       <button class="quiet close" @click=${() => dialog().close()}>${words.invite.close}</button>
     </dialog>
   `;

@@ -65,6 +65,7 @@ function line(shell: Shell, message: Message, before: Message | undefined, after
     <li class="message" ?data-opens=${opens || isNewDay} ?data-own=${author === shell.me} title=${how}>
       ${opens || isNewDay
         ? html`<button class="author" @click=${() => choose(shell, author)}>${dot(author, 38)}<b>${shell.nameOf(author)}</b></button>
+            ${author === shell.me ? html`<small class="you">${words.you}</small>` : nothing}
             <time datetime=${at.toISOString()}>${time}</time>`
         : nothing}
       <p>${text}</p>

@@ -16,16 +16,30 @@ export const en = {
     settings: "Settings",
     invite: "Invite somebody",
     join: "Join a topic",
-    joinHint: "A word or phrase",
-    joinHelp: "Whoever types the same words meets you there.",
+    joinHint: "Name or invitation",
+    knots: "One dot per person linked to you",
     unread: (count: number) => `${count} unread`,
+  },
+
+  join: {
+    as: (name: string) => `Joined “${name}”.`,
+    trimmed: "Spaces or invisible characters around the name were removed.",
+    normalised: "Its letters were put into their standard form (NFC), so that it matches on every device.",
+    empty: "Type a topic’s name, or paste an invitation.",
+    tooLong: "This name is too long. Please shorten it.",
+    damaged: "This invitation is cut short or altered. Copy all of it, and nothing else.",
+    own: "This is your own invitation. Send it to a friend.",
+    unreachable: "Whoever invited you does not answer. Ask them to open Kanoko and send a new invitation.",
+    connecting: "Connecting …",
+    connected: "You are connected.",
   },
 
   online: {
     starting: "Starting …",
     offline: "No network",
-    local_only: "Reaching this network only",
-    online: "Reaching the internet",
+    ok: (count: number) => (count ? `Linked to ${people(count)} in all` : "Ready"),
+    degraded: "Some trouble: see Network",
+    down: "Nobody can be reached",
     waiting: "The network part stopped and starts again",
     failed: "The network part cannot start",
     ended: "Ending …",
@@ -76,6 +90,7 @@ export const en = {
 
   around: {
     title: "Around you",
+    legend: "Each dot is a person, with you in the middle. Nearer dots answer faster. Small ones reach you through others.",
     picture: (near: string[], far: number) =>
       `You are linked to ${near.length ? near.join(", ") : "nobody"}${far ? `, and hear ${people(far)} through them` : ""}.`,
     direct: "direct",
@@ -92,13 +107,11 @@ export const en = {
 
   invite: {
     title: "Invite somebody",
-    text: "Let a friend scan or paste this. It leads them to you, even where nobody can be found by a topic’s name.",
+    text: "A friend pastes this into “Join a topic”. It leads them to you, even where nobody can be found by a topic’s name.",
+    titleTo: (topic: string) => `Invite somebody to “${topic}”`,
+    textTo: "A friend pastes this into “Join a topic” and arrives here. Anybody who has it can read and write in this topic.",
     ticket: "Your invitation",
     none: "No way to you is known yet. Try again in a moment.",
-    used: "Got one yourself?",
-    paste: "Paste an invitation",
-    connect: "Connect",
-    connected: "You are connected.",
     close: "Close",
   },
 

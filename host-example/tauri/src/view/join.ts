@@ -1,0 +1,62 @@
+import { html } from "lit-html";
+import { KukuriError } from "tauri-plugin-kukuri-api";
+
+import { readEntry } from "../entry.ts";
+import { reasonOf } from "../live.ts";
+import type { Shell } from "../shell.ts";
+
+/** The window's only field for topic names and invitations. `button` is the text of its button. */
+export function joinForm(shell: Shell, button: string) {
+  const { words } = shell;
+  const submit = async (event: SubmitEvent) => {
+    event.preventDefault();
+    const field = (event.target as HTMLFormElement).elements.namedItem("entry") as HTMLInputElement;
+    const text = field.value;
+    field.value = "";
+    if (!(await enter(shell, text))) field.value ||= text;
+  };
+  return html`<form class="join" @submit=${submit} @input=${() => refuse(shell, "")}>
+    <label for="join">${words.nav.join}</label>
+    <div>
+      <input id="join" name="entry" autocomplete="off" placeholder=${words.nav.joinHint} ?autofocus=${shell.page.at === "welcome"} />
+      <button class="strong" aria-label=${words.nav.join}>${button}</button>
+    </div>
+    <p class="refusal" role="alert">${shell.refusal}</p>
+  </form>`;
+}
+
+/** Join a topic or follow an invitation. On failure, show the reason below the field and return false. */
+export async function enter(shell: Shell, text: string): Promise<boolean> {
+  const { words, live } = shell;
+  const entry = readEntry(text);
+  refuse(shell, "");
+  try {
+    if (entry.kind === "name") {
+      shell.go({ at: "topic", id: await live.join(entry.name) });
+      if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
+    } else if (entry.kind === "invitation") {
+      if (entry.topic !== null) shell.go({ at: "topic", id: await live.join(entry.topic, [entry.peer]) });
+      shell.say(words.join.connecting);
+      await live.connect(entry.peer);
+      shell.say(words.join.connected);
+    } else {
+      return refuse(shell, words.join[entry.kind]);
+    }
+    return true;
+  } catch (error) {
+    shell.say("");
+    return refuse(shell, explain(shell, error));
+  }
+}
+
+function explain({ words }: Shell, error: unknown): string {
+  if (!(error instanceof KukuriError)) return reasonOf(error);
+  if (error.kind === "invalid_peer") return error.details.reason === "own id" ? words.join.own : words.join.damaged;
+  return error.kind === "dial_timeout" || error.kind === "no_addresses" ? words.join.unreachable : reasonOf(error);
+}
+
+function refuse(shell: Shell, reason: string): false {
+  shell.refusal = reason;
+  shell.draw();
+  return false;
+}
