@@ -19,6 +19,13 @@ TARGET = Path(
 )
 APP = TARGET / "release" / "kanoko"
 SIDECAR = ROOT / "dist" / "kukuri-sidecar" / "kukuri-sidecar"
+PAGE = ROOT / "host-example" / "tauri"
+PLUGIN = ROOT / "host-example" / "tauri-plugin-kukuri"
+
+
+def code_block(guide: str, language: str) -> str:
+    """Return the first code block in ``language`` from one of the plugin's guides."""
+    return (PLUGIN / guide).read_text().split(f"```{language}\n")[1].split("```")[0]
 
 
 @contextmanager
