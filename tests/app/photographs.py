@@ -34,7 +34,7 @@ def main() -> None:
         homes = [net.host() for _ in DELAYS_S]
         for home, delay_s in zip(homes, DELAYS_S, strict=True):
             net.far(home, delay_s=delay_s)
-        village = {"config": config, "homes": [home.prefix for home in homes]}
+        village = {"config": config, "homes": [home.prefix for home in homes], "unrepeated": ["夜行列車"]}
         stack.enter_context(people(village))
         display = stack.enter_context(screen())
         profile = Path(stack.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
@@ -117,7 +117,10 @@ def session(one: Window) -> None:
     choose(one, name="Noa", theme="dark", language="ja")
     one.type("#join", "夜行列車\ue007")
     one.wait_for("夜行列車", "header.topic")
-    one.wait("conversation", lambda: one.run("return document.querySelectorAll('.message').length") >= 6)
+    one.wait("conversation", lambda: one.run("return document.querySelectorAll('.message').length") >= 5)
+    one.type(".composer textarea", "いいですね。私も乗ってみたいです。\ue007")
+    one.wait_for("いいですね", ".messages")
+    one.wait("acknowledgement", lambda: not one.text(".fate"))
     photograph(one, "dark")
     choose(one, name="Noa")
     one.click("a[href='#settings']")

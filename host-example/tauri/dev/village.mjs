@@ -6,6 +6,7 @@
  *
  * Prints one line, the environment in which an app meets them, and ends with its stdin. VILLAGE, as JSON
  * `{ config, homes }`, is another network to live in: a configuration, and for each what to put before the program.
+ * Its optional `unrepeated` lists topics whose conversation is played only once.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -42,8 +43,8 @@ const TALKS = {
 
 const pause_ms = 1000 * Number(process.argv[2] ?? 4);
 const program = findSidecar();
-/** @type {{ config: object, homes: string[][], end: () => void }} */
-const { config, homes, end } = process.env.VILLAGE
+/** @type {{ config: object, homes: string[][], unrepeated?: string[], end: () => void }} */
+const { config, homes, unrepeated, end } = process.env.VILLAGE
   ? { end: () => {}, ...JSON.parse(process.env.VILLAGE) }
   : await loopback();
 
@@ -91,6 +92,7 @@ async function talk(topic) {
   const topic_id = ids[0]?.topic_id ?? "";
   for (let turn = 0; ; turn++) {
     await sleep(pause_ms);
+    if (turn >= lines.length && unrepeated?.includes(topic)) continue;
     const [who, text] = lines[turn % lines.length] ?? [0, ""];
     const { name, sidecar } = /** @type {typeof people[number]} */ (people[who]);
     const payload_b64 = Buffer.from(JSON.stringify({ name, text })).toString("base64");

@@ -38,7 +38,6 @@ export const en = {
     starting: "Starting …",
     offline: "No network",
     ok: (count: number) => (count ? `Linked to ${people(count)} in all` : "Ready"),
-    degraded: "Some trouble: see Network",
     down: "Nobody can be reached",
     waiting: "The network part stopped and starts again",
     failed: "The network part cannot start",

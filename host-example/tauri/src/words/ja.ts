@@ -80,7 +80,6 @@ export const ja: Words = {
     starting: "はじめています…",
     offline: "ネットワークがありません",
     ok: (count) => (count ? `全部で${people(count)}と接続中` : "準備ができました"),
-    degraded: "一部が不調です",
     down: "いまは誰にも届きません",
     waiting: "通信が止まりました。もう一度はじめます",
     failed: "通信をはじめられません",
