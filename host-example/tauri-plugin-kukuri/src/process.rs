@@ -76,6 +76,8 @@ impl Process {
     pub fn spawn(program: &Path) -> Result<Arc<Self>> {
         let mut command = CommandWrap::with_new(program, |command| {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+            #[cfg(unix)]
+            inherit_stdio_only(command);
         });
         // Whatever it starts ends with it, on Windows also when this app crashes.
         command.wrap(KillOnDrop);
@@ -249,6 +251,23 @@ impl Process {
         why.details = serde_json::json!({ "last_words": words });
         tell_end.send_replace(Some(why));
         self.calls.lock().unwrap().clear(); // their callers ask `why`
+    }
+}
+
+/// C libraries of the app open pipes without close-on-exec. libdbus does so while the first window opens, and waits
+/// for the pipe to close. If the sidecar inherited that pipe, the window would never appear.
+#[cfg(unix)]
+fn inherit_stdio_only(command: &mut tokio::process::Command) {
+    // Descriptors get the lowest free number, so four times the usual limit of 1024 covers a desktop app.
+    const DESCRIPTORS: i32 = 4096;
+    // SAFETY: the closure calls only `fcntl`, which is async-signal-safe and fails harmlessly on unused numbers.
+    unsafe {
+        command.pre_exec(|| {
+            for descriptor in 3..DESCRIPTORS {
+                libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC);
+            }
+            Ok(())
+        });
     }
 }
 

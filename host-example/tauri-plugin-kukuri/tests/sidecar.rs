@@ -97,6 +97,22 @@ fn close_returns_after_the_process_has_exited() {
 }
 
 #[test]
+#[cfg(unix)]
+fn the_sidecar_keeps_no_descriptor_of_the_app_open() {
+    use std::{io::Read, os::fd::AsRawFd, os::unix::net::UnixStream};
+
+    let (mut reader, writer) = UnixStream::pair().unwrap();
+    reader.set_read_timeout(Some(PATIENCE)).unwrap();
+    // SAFETY: this only clears close-on-exec on a descriptor that the test owns.
+    assert_eq!(unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETFD, 0) }, 0);
+    let app = ephemeral();
+    block_on(pid(&app));
+    drop(writer);
+    assert_eq!(reader.read(&mut [0]).expect("end of file"), 0);
+    block_on(app.kukuri().close());
+}
+
+#[test]
 fn a_killed_sidecar_is_replaced_and_its_feeds_go_on() {
     let app = ephemeral();
     block_on(async {
