@@ -11,7 +11,7 @@ FREEZE = PYTHONHASHSEED=1 PYTHONNODEBUGRANGES=1 $(PY) -m PyInstaller --noconfirm
 SOURCES := $(shell find sidecar -name '*.py') build/kukuri-sidecar.spec build/sbom.py pyproject.toml requirements.lock
 CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kukuri-sidecar/cargo-target
 APP := $(CARGO_TARGET_DIR)/release/kanoko
-APP_SOURCES := $(shell git ls-files host-example/Cargo.lock 'host-example/tauri*' ':!*.md' ':!host-example/tauri/pictures')
+APP_SOURCES := $(filter-out %.md host-example/tauri/pictures/%,$(shell git ls-files host-example/Cargo.lock 'host-example/tauri*'))
 # More workers than cores, because the tests wait for more than half of their time.
 WORKERS ?= 6
 # A file stays with one worker, so what its fixtures build is built once. A test that hangs prints its stack and ends the run.
