@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import socket
 import subprocess
 import time
@@ -25,7 +26,7 @@ PLUGIN = ROOT / "host-example" / "tauri-plugin-kukuri"
 
 def code_block(guide: str, language: str) -> str:
     """Return the first code block in ``language`` from one of the plugin's guides."""
-    return (PLUGIN / guide).read_text().split(f"```{language}\n")[1].split("```")[0]
+    return (PLUGIN / guide).with_suffix(".md").read_text().split(f"```{language}\n")[1].split("```")[0]
 
 
 @contextmanager
@@ -84,6 +85,10 @@ def window(display: str, profile: Path, env: Mapping[str, str], program: Path = 
             with Window(port, options) as one:
                 yield one
         finally:
+            # The driver answers before it ends the app, so it must live until the app is gone.
+            for app in Path(f"/proc/{driver.pid}/task/{driver.pid}/children").read_text().split():
+                if not goes(int(app)):
+                    os.kill(int(app), signal.SIGKILL)
             driver.terminate()
 
 

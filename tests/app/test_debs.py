@@ -51,9 +51,7 @@ def test_a_folder_for_several_platforms_ships_only_the_matching_program(
     del config["bundle"]["resources"]
     (project / "tauri.conf.json").write_text(json.dumps(config))
     machine = platform.machine()
-    (project / "tauri.linux.conf.json").write_text(
-        code_block("SHIPPING.md", "json").replace("x86_64", machine)
-    )
+    (project / "tauri.linux.conf.json").write_text(code_block("SHIPPING", "json").replace("x86_64", machine))
     own = f"sidecar/{machine}-unknown-linux-gnu"
     for folder in (own, "sidecar/aarch64-apple-darwin"):
         shutil.copytree(SIDECAR.parent, project / folder)

@@ -15,7 +15,7 @@ def test_the_guides_page_carries_japanese_and_emoji(
     display: str, network: dict[str, str], tmp_path: Path
 ) -> None:
     bundle = [str(PAGE / "node_modules/.bin/esbuild"), "--bundle", "--format=esm", "--preserve-symlinks"]
-    code = subprocess.check_output(bundle, input=code_block("README.md", "js"), cwd=PAGE, text=True)
+    code = subprocess.check_output(bundle, input=code_block("README", "js"), cwd=PAGE, text=True)
     console = "{ log: (...words) => { window.logged = words.join(' ') } }"
     with window(display, tmp_path / "ada", network) as ada, window(display, tmp_path / "ben", network) as ben:
         for one in (ada, ben):
