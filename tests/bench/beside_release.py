@@ -32,6 +32,14 @@ class Version:
         return Host(Program([str(self.binary)], PING))
 
 
+def checkout(folder):
+    program = folder / "dist" / "kukuri-sidecar"
+    has_uvloop = (program / "_internal" / "uvloop").exists()
+    return Version(
+        program / "kukuri-sidecar", Variant(folder.name, sources=folder / "sidecar", uvloop=has_uvloop)
+    )
+
+
 def start(version):
     figures = {"disk_mb": sum(file.stat().st_size for file in files(version.binary.parent)) / 1e6}
     for name, line in (("ping", PING), ("initialize", INITIALIZE)):
@@ -81,13 +89,14 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--turns", type=int, default=9)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    parser.add_argument("--checkouts", nargs=2, type=Path, help="compare these two built checkouts instead")
     arguments = parser.parse_args()
-    (binary,) = released.command(frozen=True)
-    versions = (
-        Version(BINARY, OURS),
-        Version(Path(binary), Variant("released", sources=released.FOLDER / "sidecar", uvloop=True)),
-    )
-    print(f"{machine()}\n{'':24}{'ours':>10}{'released':>10}  ratio")
+    if arguments.checkouts:
+        versions = [checkout(folder.resolve()) for folder in arguments.checkouts]
+    else:
+        released.command(frozen=True)  # builds it if needed
+        versions = [Version(BINARY, OURS), checkout(released.FOLDER)]
+    print(f"{machine()}\n{'':24}{versions[0].endpoint.name:>10}{versions[1].endpoint.name:>10}  ratio")
     for part in arguments.only:
         turns = [[PARTS[part](version) for version in versions] for _ in range(arguments.turns)]
         for figure in turns[0][0]:
