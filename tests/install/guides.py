@@ -5,6 +5,7 @@ from pathlib import Path
 
 from peers.sidecar import ROOT
 
+TAURI = ROOT / "host-example" / "tauri-plugin-kukuri" / "README.md"
 README = ROOT / "README.md"
 NODE, PYTHON = ROOT / "packages/node/README.md", ROOT / "packages/python/README.md"
 

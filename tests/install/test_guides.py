@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from install.guides import NODE, PYTHON, README, blocks, commands, files, ways
+from install.guides import NODE, PYTHON, README, TAURI, blocks, commands, files, ways
 from install.projects import RUNTIMES, TOOLS, YARNS, EmptyProject, clone
 from kukuri_sidecar import __version__
 from peers.sidecar import ROOT
@@ -141,7 +141,7 @@ def test_the_python_passes_strict_mypy(installed: Installed) -> None:
     assert "Success" in installed("pip-git").run(f"{mypy} {' '.join(files(PYTHON))}")
 
 
-@pytest.mark.parametrize("guide", [NODE, PYTHON], ids=["node", "python"])
+@pytest.mark.parametrize("guide", [NODE, PYTHON, TAURI], ids=["node", "python", "tauri"])
 def test_each_guide_states_what_decides_a_design(installed: Installed, guide: Path) -> None:
     section = guide.read_text("utf-8").partition("## Before you design")[2].partition("##")[0]
     facts = dict(re.findall(r"- \*\*(.+?)\*\*: (.*)", section))

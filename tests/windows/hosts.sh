@@ -43,6 +43,11 @@ PYTHONPATH="$(z "$PWD/$tools");$(z "$PWD/sidecar");$(z "$PWD/tests")" try "files
   python -m pytest -p no:cacheprovider tests/node/storage/test_profile.py tests/node/storage/test_windows.py
 
 try "ends of the host" tests/windows/orphans.sh 100
+try "serve ends with its stdin" python -c 'import subprocess as s, sys
+server = s.Popen([sys.argv[1], "serve", "pkarr-relay"], stdin=s.PIPE, stdout=s.PIPE)
+assert server.stdout.readline()
+server.stdin.close()
+sys.exit(server.wait(30))' "$program"
 
 # Node cannot use pipes that Wine takes over from Linux, so Python gives it some of Windows.
 on_pipes='import subprocess as s, sys
