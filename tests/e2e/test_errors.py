@@ -31,6 +31,8 @@ _provoked: set[str] = set()
 
 ELSEWHERE = {  # what the real process does not do on demand, or is told there -> the test that provokes it
     "duplicate_message": "tests/e2e/test_messages.py",
+    "not_delivered": "tests/e2e/test_direct_messages.py",
+    "unsupported_by_peer": "tests/e2e/test_direct_messages.py",
     "env_locked": "tests/e2e/test_config.py",
     "internal_error": "tests/rpc/test_server.py",
     "outcome_unknown": "tests/rpc/test_dispatch.py",
