@@ -51,5 +51,5 @@ async def pump(source: SocketStream, sink: SocketStream) -> None:
             await sink.send(data)
         if not isinstance(sink, TLSStream):  # anyio cannot half-close a TLS stream.
             await sink.send_eof()
-    except (anyio.BrokenResourceError, anyio.ClosedResourceError):
-        pass
+    except (anyio.BrokenResourceError, anyio.ClosedResourceError, anyio.EndOfStream, ssl.SSLError):
+        pass  # A write to a closed TLS stream raises one of the last two errors.

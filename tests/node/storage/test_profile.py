@@ -45,7 +45,8 @@ def no_descriptor_leaks() -> Iterator[None]:
     """Every exit path closes the descriptors it opened."""
     before = _next_descriptor()
     yield
-    assert _next_descriptor() == before
+    # The number can fall, when the garbage collector closes a file of an earlier test.
+    assert _next_descriptor() <= before
 
 
 def _next_descriptor() -> int:
