@@ -52,11 +52,13 @@ def try_commands(node: Path, scripts: Path, alone: Path, whole: Path) -> None:
     """Each package brings the command. Without its program npm's takes neither itself nor pip's for that."""
     shims = [modules / ".bin" for modules in (alone, whole)]
     assert all((folder / "kukuri-sidecar.cmd").exists() for folder in shims)
-    path = os.pathsep.join(map(str, (*shims, scripts, os.environ["PATH"])))
+    path = os.pathsep.join(map(str, (shims[0], scripts, os.environ["PATH"])))
     command = Path("kukuri-sidecar", "command.mjs")  # what npm's .cmd starts, which Wine cannot run
     assert "kukuri-sidecar 0." in run(scripts / "kukuri-sidecar.exe", "--version")
     assert "kukuri-sidecar 0." in run(node, whole / command, "--version")
     assert "the program itself" in run(node, alone / command, "--version", code=1, PATH=path)
+    # The launcher of a complete install leads to its program, as after `npm install --global`.
+    assert "kukuri-sidecar 0." in run(node, alone / command, "--version", PATH=f"{shims[1]};{path}")
 
 
 def try_pages(node: Path, scripts: Path, project: Path) -> None:
