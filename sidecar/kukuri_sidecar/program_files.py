@@ -7,9 +7,11 @@ are copied to a temporary folder, and all later imports read that copy.
 
 from __future__ import annotations
 
+import _imp
 import atexit
 import os
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from io import FileIO
@@ -17,6 +19,7 @@ from typing import NoReturn, Protocol
 
 _CODE_SUFFIXES = {"so", "dylib", "pyd", "dll", "zip"}
 _COPY_BYTES = 1 << 16
+_IMPORT_PAUSE_S = 0.1  # A module that is being imported gets this long to finish before the exit.
 
 
 class ModuleArchive(Protocol):
@@ -42,6 +45,10 @@ def exit_now(code: int) -> NoReturn:
     """Delete any temporary copy of the program's files, then end the process with ``os._exit``."""
     try:
         _remove_copy()
+        if sys.platform == "win32":
+            # Under Wine, exiting while another thread imports can hang. The lock stops its next import.
+            _imp.acquire_lock()
+            time.sleep(_IMPORT_PAUSE_S)
     finally:
         os._exit(code)
 
