@@ -5,7 +5,6 @@ an option of ``serve`` (``{relay --max-clients}``). It may end in a key of ``UNI
 """
 
 import argparse
-import dataclasses
 import importlib
 import re
 import sys
@@ -13,6 +12,8 @@ from collections.abc import Callable
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 ROOT = Path(__file__).parents[1]
 TEMPLATE = ROOT / "build" / "limits.md.in"
@@ -47,8 +48,14 @@ def value_of(place: str | None, name: str) -> object:
         add_modes(parser.add_subparsers())
         return getattr(parser.parse_args(["serve", place]), name[2:].replace("-", "_"))
     names = vars(importlib.import_module("kukuri_sidecar." + place.removesuffix(".py").replace("/", ".")))
-    classes = filter(dataclasses.is_dataclass, names.values())
-    defaults = {field.name: field.default for one in classes for field in dataclasses.fields(one)}
+    classes = [one for one in names.values() if isinstance(one, type) and issubclass(one, Struct)]
+    defaults = {
+        field: default
+        for one in classes
+        for field, default in zip(
+            reversed(one.__struct_fields__), reversed(one.__struct_defaults__), strict=False
+        )
+    }
     return (defaults | names)[name]
 
 

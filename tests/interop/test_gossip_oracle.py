@@ -15,12 +15,12 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
 
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig
 from kukuri_sidecar.proto.gossip.events import (

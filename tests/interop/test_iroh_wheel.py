@@ -9,11 +9,11 @@ import random
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 
 import anyio
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DialTimeout, HandshakeFailed, IdentityMismatch, Refused
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, LossKind, QuicConfig, QuicEndpoint

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 from http import HTTPStatus
 
 import anyio
 import h11
 from anyio.abc import Listener, SocketAttribute, SocketStream
+from msgspec import Struct, field
 
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -31,8 +31,7 @@ READ_BYTES = 4_096
 TakeOver = Callable[[SocketStream, bytes], Awaitable[None]]
 
 
-@dataclass(frozen=True, slots=True)
-class HttpRequest:
+class HttpRequest(Struct, frozen=True):
     """A request. ``headers`` have lower-case names; ``host`` is the client's IP address."""
 
     method: str
@@ -42,8 +41,7 @@ class HttpRequest:
     host: str
 
 
-@dataclass(frozen=True, slots=True)
-class HttpReply:
+class HttpReply(Struct, frozen=True):
     """An HTTP response. The server adds the Content-Length header."""
 
     status: int

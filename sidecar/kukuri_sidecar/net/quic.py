@@ -8,11 +8,12 @@ event loop iteration or, under load, with the next batch (proto/quic/send_batche
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.lowlevel import checkpoint
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import (
     Cancelled,
@@ -76,8 +77,7 @@ ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104 - peers must be able to reach us
 STALL_S = 0.2
 
 
-@dataclass(frozen=True, slots=True)
-class QuicConfig:
+class QuicConfig(Struct, frozen=True):
     """The local addresses and the limits of a QUIC endpoint. Port 0 binds any free port."""
 
     bind_v4: SocketAddr | None = ANY_V4

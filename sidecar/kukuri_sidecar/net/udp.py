@@ -12,11 +12,11 @@ import struct
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import anyio
 from anyio.lowlevel import checkpoint
+from msgspec import Struct
 
 from kukuri_sidecar.net.bind_error import bind_error
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -57,8 +57,7 @@ _UNREACHABLE = frozenset(
 )
 
 
-@dataclass(slots=True)
-class UdpCounters:
+class UdpCounters(Struct):
     """Traffic and error counters, accumulated since the sockets were bound."""
 
     received: int = 0

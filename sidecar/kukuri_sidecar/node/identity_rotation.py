@@ -6,9 +6,9 @@ Other peers see the old endpoint id leave and a new endpoint id join.
 from __future__ import annotations
 
 import os
-from dataclasses import replace
 
 import anyio
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import HostIdentity
 from kukuri_sidecar.net.clock import wall_ms

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import Flag, auto
 from typing import Generic, ParamSpec, TypeVar
 
 import anyio
 from anyio.abc import TaskStatus
+from msgspec import Struct, field
 
 from kukuri_sidecar.events import Emit
 from kukuri_sidecar.net.clock import WallMs
@@ -83,8 +83,7 @@ class Signal(Generic[_P]):
             listener(*args, **kwargs)
 
 
-@dataclass(eq=False, slots=True)
-class NodeContext:
+class NodeContext(Struct, eq=False):
     """The objects that all services share, and the list of services in start order."""
 
     secret: SecretKey

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Hashable
-from dataclasses import dataclass
 from math import inf
 from typing import Generic, TypeVar
+
+from msgspec import Struct
 
 KeyT = TypeVar("KeyT", bound=Hashable)
 ItemT = TypeVar("ItemT")
@@ -19,8 +20,7 @@ MAX_HELD_BYTES = 4 << 20  # Limit on the total size of the buffered messages.
 MAX_KEYS = 10_000
 
 
-@dataclass(slots=True)
-class _Held(Generic[KeyT, ItemT]):
+class _Held(Struct, Generic[KeyT, ItemT]):
     key: KeyT
     number: int
     item: ItemT

@@ -8,11 +8,10 @@ link. Invalid payload signatures cost nothing either, because iroh-gossip nodes 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from enum import StrEnum
 from math import inf
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.ids import EndpointId
@@ -60,8 +59,7 @@ class Ban(Struct, frozen=True):
     count: int
 
 
-@dataclass(slots=True)
-class _Rating:
+class _Rating(Struct):
     """The inputs to one peer's score.
 
     ``faults`` holds penalty points, and ``messages`` counts the messages that this peer delivered first. Both

@@ -9,8 +9,9 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.terminal.host import Host, Json, SidecarGone
 from kukuri_sidecar.terminal.screen import console, grid, mark, plain, print_json
@@ -28,8 +29,7 @@ ONLINE = {"online": "online", "local_only": "local network", "offline": "no netw
 SHORT = 10  # ids are shortened to this many characters
 
 
-@dataclass
-class View:
+class View(Struct):
     """The data that ``watch`` displays: the node's current status and its recent traffic rates."""
 
     info: Json = field(default_factory=dict)

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any, get_args
 
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar import common_types
 from kukuri_sidecar.figures import Component, Components

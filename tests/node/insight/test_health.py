@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar.figures import Components, DhtFigures, State, TopicHealth
 from kukuri_sidecar.node.insight.health import (

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.peers.eviction import GRACE_S, RESERVED_SLOTS, EvictionCandidate, choose_eviction
 from kukuri_sidecar.wire.ids import EndpointId

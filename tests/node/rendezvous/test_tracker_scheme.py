@@ -5,12 +5,13 @@ from __future__ import annotations
 import itertools
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from random import Random
 from typing import cast
 
 import anyio
 import pytest
+from msgspec.structs import replace
 
 from kukuri_sidecar.node.dht.dht import Dht
 from kukuri_sidecar.node.dht.findings import Finding

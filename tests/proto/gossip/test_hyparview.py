@@ -1,12 +1,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 from itertools import pairwise
 from math import inf
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from gossip_script import TOPIC, of_type, peer_id, peers, sent_to
 from kukuri_sidecar.proto.gossip.config import MembershipConfig

@@ -1,9 +1,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from gossip_script import TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
 from kukuri_sidecar.proto.gossip.config import UPSTREAM, BroadcastConfig

@@ -1,12 +1,12 @@
 from __future__ import annotations
 
-from dataclasses import replace
 from random import Random
 from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from gossip_script import OTHER_TOPIC, TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
 from kukuri_sidecar.errors import LocalProtocolError

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.net.quic import QuicLimits

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 from kukuri_sidecar.common_types import CheckId
 from kukuri_sidecar.errors import (
@@ -40,8 +41,7 @@ MAX_TOPICS_SHOWN = 8
 HEARD = (Reach.ANSWERED, Reach.ODD, Reach.REFUSED)
 
 
-@dataclass(frozen=True, slots=True)
-class CheckVerdict:
+class CheckVerdict(Struct, frozen=True):
     """Result of one diagnostic check. ``advice_id`` selects a text for the user from ``ADVICE``."""
 
     status: Status
@@ -423,8 +423,7 @@ def udp_inbound(found: Found) -> CheckVerdict:
     return _skipped("nobody has tried yet")
 
 
-@dataclass(frozen=True, slots=True)
-class Check:
+class Check(Struct, frozen=True):
     """A diagnostic check. It runs as soon as all the probes listed in ``needs`` have finished."""
 
     id: CheckId

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 from kukuri_sidecar.figures import Components
 from kukuri_sidecar.node.config.fields import Config
@@ -29,8 +30,7 @@ def best(reaches: list[Reach]) -> Reach:
     return min(reaches, key=list(Reach).index, default=Reach.NO_NAME)
 
 
-@dataclass(frozen=True, slots=True)
-class DhtHosts:
+class DhtHosts(Struct, frozen=True):
     """Ping outcomes of the DHT bootstrap hosts; a dual-stack host appears in both ``v4`` and ``v6``."""
 
     v4: tuple[Reach, ...]
@@ -38,8 +38,7 @@ class DhtHosts:
     each: tuple[Reach, ...]  # Has one entry per host: the better of its IPv4 and IPv6 outcomes.
 
 
-@dataclass(frozen=True, slots=True)
-class Resolver:
+class Resolver(Struct, frozen=True):
     """Result of probing the DNS servers; if none answered, ``reason`` says why."""
 
     reach: Reach
@@ -47,8 +46,7 @@ class Resolver:
     reason: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Relay:
+class Relay(Struct, frozen=True):
     """Result of probing one pkarr relay.
 
     ``ahead_s`` is how far our clock is ahead of the relay's, or None if the relay sent no Date header.
@@ -61,24 +59,21 @@ class Relay:
     certificate: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Carrier:
+class Carrier(Struct, frozen=True):
     """Result of probing one iroh relay; ``reach`` is ``ANSWERED`` if it accepted us as a client."""
 
     reach: Reach
     is_refusal: bool = False  # True if the relay is reachable but denies us access.
 
 
-@dataclass(frozen=True, slots=True)
-class BootstrapPeer:
+class BootstrapPeer(Struct, frozen=True):
     """Result of dialling a bootstrap peer; ``error`` is the error kind, or None if the dial succeeded."""
 
     error: str | None
     has_other_alpn: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class OwnRecord:
+class OwnRecord(Struct, frozen=True):
     """Result of looking up our own address record in the DHT; ``error`` is the error kind if that failed."""
 
     is_published: bool
@@ -86,16 +81,14 @@ class OwnRecord:
     error: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Disk:
+class Disk(Struct, frozen=True):
     """Result of a test write to the profile folder; ``error`` is the OS error message, without the path."""
 
     error: str | None
     free_bytes: int
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
+class Snapshot(Struct, frozen=True):
     """The node's current state as the diagnostic checks see it, collected without any network traffic."""
 
     config: Config
@@ -124,8 +117,7 @@ class Snapshot:
     copied_peers: int = 0
 
 
-@dataclass(slots=True)
-class Found:
+class Found(Struct):
     """The probe results collected so far; a field is None until its probe has produced a result."""
 
     now: Snapshot

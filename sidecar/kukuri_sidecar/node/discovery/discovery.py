@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from typing import Protocol
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import NoAddresses, Offline, SidecarError
 from kukuri_sidecar.events import Emit
@@ -80,8 +79,7 @@ class Source(Struct, frozen=True):
         return (ours.func, ours.args, ours.keywords) == (theirs.func, theirs.args, theirs.keywords)
 
 
-@dataclass(eq=False, slots=True)
-class _Running:
+class _Running(Struct, eq=False):
     source: Source
     provider: DiscoveryProvider
     publisher: RecordPublisher | None
@@ -91,8 +89,7 @@ class _Running:
     has_successor: bool = False
 
 
-@dataclass(slots=True)
-class Resolved:
+class Resolved(Struct):
     """The merged result of an address lookup. Each address lists the discovery sources that reported it."""
 
     addresses: dict[SocketAddr, list[str]] = field(default_factory=dict)

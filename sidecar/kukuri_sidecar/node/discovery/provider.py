@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import AsyncIterator, Iterable
-from dataclasses import dataclass
 from typing import Literal, Protocol, cast, runtime_checkable
 from urllib.parse import urlsplit
+
+from msgspec import Struct
 
 from kukuri_sidecar.common_types import Source
 from kukuri_sidecar.events import PeerFoundEvent
@@ -28,8 +29,7 @@ Policy = Literal["auto", "none", "relay", "direct", "all"]
 _SHARED = ipaddress.IPv4Network("100.64.0.0/10")
 
 
-@dataclass(frozen=True, slots=True)
-class Discovered:
+class Discovered(Struct, frozen=True):
     """The addresses and relay URLs that one discovery source found for an endpoint."""
 
     endpoint_id: EndpointId
@@ -41,8 +41,7 @@ class Discovered:
     """When the endpoint signed its address record, in Unix microseconds by the endpoint's clock."""
 
 
-@dataclass(frozen=True, slots=True)
-class Disclosure:
+class Disclosure(Struct, frozen=True):
     """Describes what a discovery provider reveals about us and to whom, for the privacy report."""
 
     observable: str | None

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
 
 import anyio
+from msgspec import Struct, field
 
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.topics import Topics
@@ -18,8 +18,7 @@ MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,00
 PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.
 
 
-@dataclass(slots=True)
-class _PeerFrames:
+class _PeerFrames(Struct):
     bodies: deque[bytes] = field(default_factory=deque)
     size_bytes: int = 0
     has_overflowed: bool = False

@@ -7,10 +7,9 @@ is reported at once. The reported start time of a state is not affected by this 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from math import inf
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
@@ -40,8 +39,7 @@ SLOW_HOST_BYTES = 1 << 20
 _BADNESS: dict[State, int] = {"degraded": 1, "failed": 2}
 
 
-@dataclass(frozen=True, slots=True)
-class Facts:
+class Facts(Struct, frozen=True):
     """The counters and flags from which health is computed. Disabled components (e.g. ``dht``) are None."""
 
     online: Online
@@ -87,8 +85,7 @@ class HealthVerdict(Struct, frozen=True):
 OFF = HealthVerdict("disabled", "switched off")
 
 
-@dataclass(slots=True)
-class Shown:
+class Shown(Struct):
     """The health state currently reported for a component; it began at ``since`` (monotonic seconds)."""
 
     verdict: HealthVerdict
@@ -97,8 +94,7 @@ class Shown:
     worse: tuple[State, float] | None = None
 
 
-@dataclass(slots=True)
-class _Times:
+class _Times(Struct):
     """Monotonic timestamps of events that affect health, such as the last DHT response.
 
     The events are detected by comparing successive samples of the counters.
@@ -123,8 +119,7 @@ class _Times:
     local_on: float = inf
 
 
-@dataclass(frozen=True, slots=True)
-class Changes:
+class Changes(Struct, frozen=True):
     """The health changes found by one ``observe`` call; the object is falsy if nothing changed."""
 
     components: Mapping[str, State] = field(default_factory=dict)

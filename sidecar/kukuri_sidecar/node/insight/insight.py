@@ -6,11 +6,11 @@ This module has no timer of its own: the code that runs the node calls ``tick`` 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Final, Protocol, cast
 
 import anyio
 from anyio.abc import TaskStatus
+from msgspec import Struct, field
 
 from kukuri_sidecar.events import HealthChangedEvent, SourceChangedEvent
 from kukuri_sidecar.figures import (
@@ -60,8 +60,7 @@ BANDWIDTH_S = 5.0
 SOURCES: Final = ("dht", "dns", "pkarr", "local")
 
 
-@dataclass(frozen=True, slots=True)
-class RpcStatus:
+class RpcStatus(Struct, frozen=True):
     """State of the JSON-RPC connection to the host application, supplied by the RPC layer."""
 
     rpc: RpcFigures = field(default_factory=lambda: RpcFigures(0, 0, 0, 0, 0))

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
@@ -30,8 +31,7 @@ MAX_STRANGERS = 256
 UNDISCOVERED = (*HOST_ORIGINS, "inbound")
 
 
-@dataclass
-class _Entry:
+class _Entry(Struct):
     by_origin: dict[str, tuple[HostPort, ...]] = field(default_factory=dict)
     # Key: an address source, such as "dht". Value: the relay URLs from that source.
     relays: dict[str, tuple[str, ...]] = field(default_factory=dict)

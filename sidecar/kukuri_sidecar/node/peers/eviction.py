@@ -6,9 +6,9 @@ A peer is exempt if we dialled it, or if the application requested or pinned it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.node.config.fields import Config
@@ -25,8 +25,7 @@ GRACE_S = 30.0
 CROWDED_S = 10.0  # While the pool is full, we evict one unused peer at this interval.
 
 
-@dataclass(frozen=True, slots=True)
-class EvictionCandidate:
+class EvictionCandidate(Struct, frozen=True):
     """A connected peer that is considered for eviction.
 
     ``is_chosen`` protects the peer. It is True if we dialled the peer, or if the application requested or

@@ -7,11 +7,11 @@ connections and on demand, never periodically. Plain iroh nodes get no requests.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from functools import cached_property
 from math import inf
 
 import anyio
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.events import IdentityDuplicateEvent
@@ -42,8 +42,7 @@ DUPLICATE_KEPT_S = 300.0
 MAX_DUPLICATES = 64  # We track at most this many reports of duplicate endpoint ids and drop the excess.
 
 
-@dataclass(eq=False, slots=True)
-class _HelloExchange:
+class _HelloExchange(Struct, eq=False):
     """Tracks our requests for the peer's clock time and process id on one connection.
 
     Times are monotonic seconds.

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from math import inf
 from typing import TypeAlias
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import Connection
@@ -18,8 +19,7 @@ SIMULTANEOUS_S = 5.0
 MAX_RECORDS = 1024  # Once the pool has this many peer records, each new record evicts an idle peer's record.
 
 
-@dataclass
-class PeerRecord:
+class PeerRecord(Struct):
     """One peer's connections, running dial and backoff timers. The pool's components share this record."""
 
     # Connections are ordered oldest first, and we send on the newest.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.discovery.freshness import Freshness
@@ -18,8 +19,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.keys import SecretKey
 
 
-@dataclass(frozen=True, slots=True)
-class Opened:
+class Opened(Struct, frozen=True):
     """Start-up details for the ``initialize`` response.
 
     ``locked`` names the configuration fields that environment variables have fixed.
@@ -31,8 +31,7 @@ class Opened:
     restored_topics: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StartupState:
+class StartupState(Struct, frozen=True, kw_only=True):
     """Everything that a node knows before it connects to the first peer."""
 
     secret: SecretKey

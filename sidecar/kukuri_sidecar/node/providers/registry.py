@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass, field
 
 import anyio
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import ProviderKind
@@ -49,8 +48,7 @@ class _Provider(Struct, frozen=True):
     ask: Ask
 
 
-@dataclass(slots=True)
-class _Round:
+class _Round(Struct):
     """Collects the responses to one request that was sent to several discovery providers."""
 
     # Responses that were not read yet. MAX_ANSWERS limits how many each discovery provider can add.
@@ -59,8 +57,7 @@ class _Round:
     news: anyio.Event = field(default_factory=anyio.Event)
 
 
-@dataclass(slots=True)
-class _ProviderCall:
+class _ProviderCall(Struct):
     asked: ProviderRequestEvent
     until: float
     round: _Round

@@ -6,9 +6,10 @@ Silence alone proves nothing, because the hosts may be down or we may be offline
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Flag, auto
 from math import inf
+
+from msgspec import Struct
 
 from kukuri_sidecar.node.states import Udp
 
@@ -30,8 +31,7 @@ LOOK_S = 0.5  # While our datagrams go unanswered, the detector should be polled
 LONGEST_LOOK_S = 1.5
 
 
-@dataclass(frozen=True, slots=True)
-class Seen:
+class Seen(Struct, frozen=True):
     """Network activity so far; ``sent``, ``received`` and ``denied`` are cumulative datagram counts."""
 
     sent: int = 0

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 
-@dataclass(slots=True)
-class RendezvousCounters:
+class RendezvousCounters(Struct):
     """Counts the searches for topic members, and their results, since the node started."""
 
     # Number of searches for topic members. Each DHT lookup counts once, and so does each poll of the custom

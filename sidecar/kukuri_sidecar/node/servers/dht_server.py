@@ -8,12 +8,12 @@ from __future__ import annotations
 import ipaddress
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from heapq import nsmallest
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
+from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.udp import Datagram, UdpCounters, UdpSocket
@@ -56,8 +56,7 @@ LOCAL = DhtCoreConfig(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class DhtServerOptions:
+class DhtServerOptions(Struct, frozen=True):
     """Options of the ``serve dht`` command. If ``nodes`` > 1, the command runs a whole test network.
 
     ``dead`` is the fraction of nodes that stop answering once the network has formed; ``delay_s`` delays

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
 import anyio
 from anyio.abc import SocketStream, TaskGroup, TaskStatus
+from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, InvalidConfig
 from kukuri_sidecar.net.http_server import HttpReply, HttpRequest, HttpServer
@@ -38,8 +38,7 @@ MAX_REQUEST_BYTES = 1_024  # The limit on HTTP request bodies is small, because 
 MIN_BYTES_PER_S = MAX_FRAME_BYTES
 
 
-@dataclass(frozen=True, slots=True)
-class RelayOptions:
+class RelayOptions(Struct, frozen=True):
     """Options of ``serve relay``. ``bytes_per_s`` limits what each client may send; 0 disables the limit.
 
     ``urls`` lists this relay's canonical URLs. Relay protocol version 3 binds client authentication to the

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple, Protocol
 
 import anyio
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
@@ -37,8 +37,7 @@ BAD_FRAME_CODE = 1
 CLOSE_GOODBYE = "close from disconnect"
 
 
-@dataclass
-class Traffic:
+class Traffic(Struct):
     """Total stream bytes sent and received on all gossip connections since the node started."""
 
     bytes_in: int = 0
@@ -82,8 +81,7 @@ class LinkOwner(Protocol):
         """Handle the end of the connection; called exactly once."""
 
 
-@dataclass
-class Haste:
+class Haste(Struct):
     """Counts the frames that a peer sent while over its rate limit, to detect flooding.
 
     Counting began at the time ``since``. Payloads that the peer only forwarded are not counted.
@@ -93,14 +91,12 @@ class Haste:
     frames: int = 0
 
 
-@dataclass
-class _Outgoing:
+class _Outgoing(Struct):
     stream_id: int
     written: int = 0
 
 
-@dataclass
-class _FrameBatch:
+class _FrameBatch(Struct):
     frames: list[bytes] = field(default_factory=list)
     receipts: list[Receipt] = field(default_factory=list)
     is_last: bool = False

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import chain
 
 from msgspec import Struct
@@ -32,8 +31,7 @@ class HeldPayload(Struct, frozen=True):
     passed_on: tuple[MessageId, int] | None
 
 
-@dataclass(slots=True)
-class HeldCounters:
+class HeldCounters(Struct):
     """Counts the payloads that were delayed or dropped for lack of bandwidth."""
 
     delayed: int = 0

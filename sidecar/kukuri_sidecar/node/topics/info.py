@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.states import TopicState
@@ -12,8 +13,7 @@ from kukuri_sidecar.node.topics.topic import JoinedTopic
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 
-@dataclass(frozen=True, slots=True)
-class TopicStatus:
+class TopicStatus(Struct, frozen=True):
     """One row of ``topic.list``; times are Unix milliseconds."""
 
     topic_id: TopicId

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from typing import Literal, Protocol
 
 import anyio
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.events import Emit, TopicPublishedEvent
@@ -46,8 +45,7 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
     return envelope.ts_ms if envelope else None
 
 
-@dataclass(eq=False, slots=True)
-class Receipt:
+class Receipt(Struct, eq=False):
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
     ``signed_ms`` is the message's timestamp, or None if the message is unsigned. A neighbour with too much

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import islice
 from math import inf
 
 import anyio
+from msgspec import Struct
 
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.net.movable_timer import SLACK_S
@@ -96,8 +96,7 @@ HASTE_S = 0.9
 MAX_NODES_PER_MESSAGE = 16
 
 
-@dataclass
-class SwarmCounters:
+class SwarmCounters(Struct):
     """Counters for ``metrics.get``; they only grow."""
 
     frames_in: int = 0

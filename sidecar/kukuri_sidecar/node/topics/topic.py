@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
 from functools import cached_property
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.states import TopicState
@@ -19,8 +20,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 MAX_PAYLOAD_BYTES = 786_048
 
 
-@dataclass
-class TopicTotals:
+class TopicTotals(Struct):
     """Counters of all topics for ``metrics.get``; they only grow."""
 
     joins: int = 0
@@ -29,8 +29,7 @@ class TopicTotals:
     last_received_ms: int | None = None  # Unix time at which the last message was received.
 
 
-@dataclass
-class JoinedTopic:
+class JoinedTopic(Struct, dict=True):
     """A topic's settings, peers and counters. Use it only from the event loop."""
 
     topic_id: TopicId

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
 from functools import partial
 
 import anyio
 from anyio.abc import TaskStatus
-from msgspec import UNSET
+from msgspec import UNSET, Struct
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import LimitReached, ModeMismatch, SidecarError, UnknownTopic
@@ -58,8 +58,7 @@ FEW_NEIGHBORS = 3
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class JoinRequest:
+class JoinRequest(Struct, frozen=True):
     """Parameters of ``topic.join``; None means the configured default."""
 
     topic_id: TopicId
@@ -72,8 +71,7 @@ class JoinRequest:
     rendezvous: Plan | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Joined:
+class Joined(Struct, frozen=True):
     """The immediate result of a join. Neighbours are reported later, through events."""
 
     topic_id: TopicId

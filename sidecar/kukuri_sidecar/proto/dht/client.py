@@ -7,8 +7,9 @@ the final puts or announces. All look-ups share the rate limits and the limit of
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from math import inf
+
+from msgspec import Struct
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.dht.closest_cache import ClosestCache
@@ -54,16 +55,14 @@ class Operation:
         self.is_over = False
 
 
-@dataclass(slots=True)
-class Asked:
+class Asked(Struct):
     """Tags an outgoing query with the look-up that sent it and the node being queried."""
 
     operation: Operation
     candidate: Candidate
 
 
-@dataclass(slots=True)
-class Wrote:
+class Wrote(Struct):
     """Tags an outgoing put or announce with the look-up and the write that it belongs to."""
 
     operation: Operation

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 Mode = Literal["auto", "server", "client"]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DhtCoreConfig:
+class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     """Settings of a DHT node. The defaults suit the public network."""
 
     mode: Mode = "auto"

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 
-@dataclass(slots=True)
-class DhtCounters:
+class DhtCounters(Struct):
     """Totals since the DHT node started."""
 
     queries: int = 0
@@ -32,7 +29,7 @@ class DhtCounters:
     """Number of received queries that we dropped because of a rate limit."""
 
     def __iadd__(self, other: DhtCounters) -> DhtCounters:
-        for name in self.__slots__:
+        for name in self.__struct_fields__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
         return self
 

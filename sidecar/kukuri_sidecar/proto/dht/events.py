@@ -6,7 +6,6 @@ The caller chooses an id for each look-up. All effects of the look-up carry it, 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 from typing import NewType, TypeAlias
 
@@ -235,8 +234,7 @@ class PeersFound(Struct, frozen=True):
     sender: SocketAddr
 
 
-@dataclass(frozen=True, slots=True)
-class WriteReport:
+class WriteReport(Struct, frozen=True):
     """How the nodes answered a put or an announce."""
 
     stored: int
@@ -261,8 +259,7 @@ class WriteReport:
         return WriteOutcome.FAILED
 
 
-@dataclass(frozen=True, slots=True)
-class LookupReport:
+class LookupReport(Struct, frozen=True):
     """Result and statistics of a look-up."""
 
     target: Target

@@ -10,8 +10,9 @@ raises.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Sequence
+
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
@@ -109,7 +110,7 @@ class DhtCore:
         engine = self._engine
         good = sum(contact.is_good(now) for contact in engine.table)
         return DhtStatus(
-            counters=dataclasses.replace(engine.counters),
+            counters=replace(engine.counters),
             node_id=engine.table.own_id,
             nodes_good=good,
             nodes_dubious=len(engine.table) - good,

@@ -10,7 +10,7 @@ implementation, it repeats its query with our write token, which validates its a
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kukuri_sidecar.proto.dht.client import DhtClient
 from kukuri_sidecar.proto.dht.config import DhtCoreConfig
@@ -32,15 +32,13 @@ MAX_HELD = 64
 MAX_VERIFYING = 16
 
 
-@dataclass(slots=True)
-class Held:
+class Held(Struct):
     """A query whose answer is postponed until its sender proves its address by replying to our ping."""
 
     query: krpc.Query
 
 
-@dataclass(slots=True)
-class Verify:
+class Verify(Struct):
     """Tags a ping to a node that queried us. If the node answers, it may enter the routing table."""
 
     addr: SocketAddr

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
@@ -11,8 +11,7 @@ from kukuri_sidecar.wire.ids import DhtNodeId
 MAX_SAVED_NODES = 200
 
 
-@dataclass(frozen=True, slots=True)
-class SavedNode:
+class SavedNode(Struct, frozen=True):
     """Our node id and good contacts. After a restart we query these contacts before any bootstrap node."""
 
     node_id: DhtNodeId

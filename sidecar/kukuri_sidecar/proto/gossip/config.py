@@ -6,7 +6,7 @@ The defaults are wire-compatible with iroh-gossip v0.101.0 and outperform its pa
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import LocalProtocolError
 
@@ -16,8 +16,7 @@ MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-goss
 MIN_PROBE_AGE_S = 3.0
 
 
-@dataclass(frozen=True, slots=True)
-class MembershipConfig:
+class MembershipConfig(Struct, frozen=True):
     """HyParView parameters. Compare iroh-gossip src/proto/hyparview.rs:197-222."""
 
     active_view: int = 5  # Maximum number of neighbors (HyParView paper, p. 9).
@@ -87,8 +86,7 @@ class MembershipConfig:
     max_peer_buckets: int = 1_024
 
 
-@dataclass(frozen=True, slots=True)
-class BroadcastConfig:
+class BroadcastConfig(Struct, frozen=True):
     """PlumTree parameters. Compare iroh-gossip src/proto/plumtree.rs:291-334."""
 
     # Adapt the two Graft timeouts below to the measured delay between an IHave and its payload.
@@ -166,8 +164,7 @@ class BroadcastConfig:
     max_strangers: int = 256
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeConfig:
+class ProbeConfig(Struct, frozen=True):
     """Parameters for detecting network partitions of a topic. The defaults were chosen by simulation."""
 
     enabled: bool = True
@@ -192,8 +189,7 @@ class ProbeConfig:
     max_discovered: int = 64
 
 
-@dataclass(frozen=True, slots=True)
-class GossipCoreConfig:
+class GossipCoreConfig(Struct, frozen=True):
     """Gossip configuration of one node. A topic can have its own ``max_message_bytes``."""
 
     membership: MembershipConfig = field(default_factory=MembershipConfig)

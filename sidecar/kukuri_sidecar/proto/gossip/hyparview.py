@@ -6,9 +6,10 @@ This module does no I/O and identifies peers only by id.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from math import inf
 from typing import TypeAlias
+
+from msgspec import Struct
 
 from kukuri_sidecar.proto.core import Rng, pick, sample
 from kukuri_sidecar.proto.gossip.config import MembershipConfig
@@ -45,8 +46,7 @@ SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor
 REFILL_BACKOFF = 1.5
 
 
-@dataclass(slots=True)
-class _Hold:
+class _Hold(Struct):
     """A connection that is kept open until ``deadline`` although the peer is not a neighbor."""
 
     deadline: float

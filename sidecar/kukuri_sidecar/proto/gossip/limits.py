@@ -5,7 +5,7 @@ These classes only count; the caller decides what to drop.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
@@ -75,8 +75,7 @@ class GraftAnswers:
         return times < self._of_one and self._rate.take(peer, now) > 0
 
 
-@dataclass(slots=True)
-class Total:
+class Total(Struct):
     """A count shared by all topics, with an upper limit."""
 
     limit: int
@@ -87,8 +86,7 @@ class Total:
         return self.used >= self.limit
 
 
-@dataclass(slots=True)
-class PeerPolicy:
+class PeerPolicy(Struct):
     """The peers that we must keep as neighbors (``pinned``) or must refuse (``blocked``), in all topics.
 
     The dicts serve as ordered sets.
@@ -98,8 +96,7 @@ class PeerPolicy:
     blocked: dict[EndpointId, None]
 
 
-@dataclass(slots=True)
-class TopicCounters:
+class TopicCounters(Struct):
     """Counters of one topic since we joined it."""
 
     joins: int = 0  # Join messages that we accepted.
@@ -124,6 +121,6 @@ class TopicCounters:
     probes_answered: int = 0
 
     def __iadd__(self, other: TopicCounters) -> TopicCounters:
-        for name in self.__slots__:
+        for name in self.__struct_fields__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
         return self

@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass
 from math import inf
+
+from msgspec import Struct
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import Rng, pick
@@ -33,8 +34,7 @@ MAX_PROBED = 16
 SPREAD = 0.5
 
 
-@dataclass(slots=True)
-class _Member:
+class _Member(Struct):
     """A present or former member of the topic, and its encoded addresses."""
 
     heard_at: float

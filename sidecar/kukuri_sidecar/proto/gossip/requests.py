@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from math import inf
+
+from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -11,8 +12,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 STALL_S = 0.2
 
 
-@dataclass(slots=True)
-class Request:
+class Request(Struct):
     """A Neighbor message that waits for its answer."""
 
     deadline: float

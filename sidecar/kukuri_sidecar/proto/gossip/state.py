@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from math import inf
 from typing import assert_never
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from kukuri_sidecar.errors import LocalProtocolError
 from kukuri_sidecar.proto.core import Rng

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from math import inf
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history.archive import Archive
@@ -30,8 +31,7 @@ REFRESH_S = 300.0
 SILENCE_S = 5.0  # A history request may be retried after this long without a response.
 
 
-@dataclass(slots=True)
-class _Partner:
+class _Partner(Struct):
     """Tracks the exchange of past messages with one neighbour. Unscheduled actions have the time ``inf``."""
 
     offer_at: float
@@ -51,8 +51,7 @@ class _Partner:
         return self.answered_at + (REPEAT_S if self.unsent is None else 0.0)
 
 
-@dataclass(slots=True)
-class HistoryExchange:
+class HistoryExchange(Struct):
     """Exchanges one topic's past messages with our neighbours in that topic, and ignores other peers."""
 
     topic_id: TopicId

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from math import inf
+
+from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.local_record import LocalRecord
@@ -14,8 +15,7 @@ MAX_PEERS = 64
 MAX_PER_SENDER = 8
 
 
-@dataclass(slots=True)
-class _CachedRecord:
+class _CachedRecord(Struct):
     record: LocalRecord
     sender: str
     heard_at: float

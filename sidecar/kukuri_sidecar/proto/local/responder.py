@@ -7,7 +7,6 @@ enough because new nodes announce themselves. We still answer Rust nodes at thei
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from math import inf
 from typing import TypeAlias, assert_never
 
@@ -105,8 +104,7 @@ LocalInput: TypeAlias = MulticastReceived | AnnounceRecord | Look | Introduce
 LocalEffect: TypeAlias = SendMulticast | EndpointFound | EndpointGone
 
 
-@dataclass(slots=True)
-class LocalCounters:
+class LocalCounters(Struct):
     """Cumulative counts of mDNS messages."""
 
     questions: int = 0  # Number of queries that we sent.

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 
-@dataclass(slots=True)
-class QuicCounters:
+class QuicCounters(Struct):
     """Traffic, connection and error counters, accumulated since the QUIC endpoint was created."""
 
     datagrams_in: int = 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -49,8 +48,7 @@ class DialFailed(Struct, frozen=True):
     error: SidecarError
 
 
-@dataclass(slots=True)
-class StreamData:
+class StreamData(Struct):
     """In-order data arrived on a stream; ``end`` is true if the stream ends with it (FIN).
 
     Call the connection's ``consume`` after processing the data, to grant the peer new flow control credit.

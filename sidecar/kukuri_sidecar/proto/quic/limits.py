@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 KIB = 1 << 10
 MIB = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class QuicLimits:
+class QuicLimits(Struct, frozen=True):
     """Limits and timers of one endpoint."""
 
     max_connections: int = 50  # At this many connections, new clients are refused with CONNECTION_REFUSED.

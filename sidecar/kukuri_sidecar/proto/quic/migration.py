@@ -16,8 +16,9 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
 from math import inf
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnection
 from kukuri_sidecar.proto.quic.paths import Address, Datagram, DialPaths
@@ -40,8 +41,7 @@ AVOID_S = 60.0
 PING, PATH_CHALLENGE, PATH_RESPONSE = b"\x01", b"\x1a", b"\x1b"
 
 
-@dataclass(slots=True)
-class _Move:
+class _Move(Struct):
     """A path migration that the server has not acknowledged yet."""
 
     # The address to fall back to if the migration fails; None if we are already falling back.

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng
@@ -26,8 +27,7 @@ def too_many_connections(limits: QuicLimits) -> LimitReached:
     )
 
 
-@dataclass(slots=True)
-class Table:
+class Table(Struct):
     """The limits, counters, event queue and lookup tables that all connections of an endpoint share."""
 
     limits: QuicLimits
@@ -53,8 +53,7 @@ class Table:
         return self.live + kept < most
 
 
-@dataclass(slots=True)
-class ClosedConnection:
+class ClosedConnection(Struct):
     """A recently closed connection, kept to answer the peer's late packets with our CONNECTION_CLOSE."""
 
     cids: list[bytes]

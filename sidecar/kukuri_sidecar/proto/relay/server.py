@@ -8,9 +8,8 @@ in iroh-relay. The caller identifies each connection by any hashable value, and 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.core import Rng
@@ -44,8 +43,7 @@ class Close(Struct, frozen=True):
 Effect = SendToClient | Close
 
 
-@dataclass(slots=True)
-class _Client:
+class _Client(Struct):
     challenge: bytes
     urls: Sequence[str | None]
     endpoint_id: EndpointId | None = None

@@ -5,12 +5,12 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 
 import anyio
 from anyio import to_thread
 from anyio.abc import TaskStatus
+from msgspec import Struct
 
 from kukuri_sidecar.errors import InvalidConfig
 from kukuri_sidecar.net.clock import wall_ms
@@ -26,8 +26,7 @@ from kukuri_sidecar.wire.pkarr import MAX_PAYLOAD_BYTES
 MAX_PUTS_PER_S = 1_000_000
 
 
-@dataclass(frozen=True, slots=True)
-class RecordServerOptions:
+class RecordServerOptions(Struct, frozen=True):
     """Options of the pkarr relay and the DNS server.
 
     ``relay`` and ``dns`` are their listen addresses; None disables that server.
@@ -70,8 +69,7 @@ def check_options(
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Listening:
+class Listening(Struct, frozen=True):
     """The addresses that the pkarr relay and the DNS server listen on; None for a disabled server."""
 
     relay: SocketAddr | None
