@@ -1092,7 +1092,7 @@ export interface ProviderRespondParams {
   error?: string | null;
 }
 
-/** Result of a valid `provider.respond` call. */
+/** Result of `provider.respond`. */
 export interface ProviderRespondResult {
   /** false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it. */
   taken: boolean;
@@ -1110,7 +1110,7 @@ export interface ProviderUnregisterResult {
   was_registered: boolean;
 }
 
-/** Controls which of this node's addresses are published, and where. Peers look them up by endpoint id. */
+/** Controls how this node publishes its addresses, so that peers can find it by its endpoint id. */
 export interface PublishConfig {
   /** At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses. Default: "auto". */
   dns_pkarr?: "all" | "auto" | "direct" | "none" | "relay";
@@ -1338,7 +1338,7 @@ export interface TopicInfo {
   last_error: string | null;
 }
 
-/** Messages of a topic were rejected. Sent for the first and then for every 100th rejected message. The first message that is `too_large` is always reported. */
+/** Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`. */
 export interface TopicInvalidEvent {
   type: "topic.invalid";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1425,7 +1425,7 @@ export interface TopicListResult {
   cursor: string | null;
 }
 
-/** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered. */
+/** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered. */
 export interface TopicMessageEvent {
   type: "topic.message";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1523,9 +1523,9 @@ export interface Methods {
   "rpc.discover": { params: NoParams; result: Record<string, unknown> };
   /** Receive events as `event` notifications. At most 8 subscriptions can exist. */
   "events.subscribe": { params: EventsSubscribeParams; result: EventsSubscribeResult };
-  /** End a subscription. It sends no events after this method's response. */
+  /** End a subscription. None of the subscription's events arrive after the response to this call. */
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
-  /** Return the effective configuration, the source of each value, and the locked fields. */
+  /** Return the effective configuration, each value's source, and the fields locked by the environment. */
   "config.get": { params: NoParams; result: ConfigGetResult };
   /** Change the configuration of the running node, without a restart. */
   "config.set": { params: ConfigSetParams; result: ConfigSetResult };
@@ -1555,7 +1555,7 @@ export interface Methods {
   "peer.set": { params: PeerSetParams; result: PeerSetResult };
   /** List the peers that this node knows, connected or not. */
   "peer.list": { params: PeerListParams; result: PeerListResult };
-  /** Send a message to one sidecar, dialling it if necessary. No shared topic is needed. */
+  /** Send a message to one peer, dialling it if necessary. No shared topic is needed. */
   "peer.send": { params: PeerSendParams; result: PeerSendResult };
   /** Join a topic, or update the options of a joined topic. */
   "topic.join": { params: TopicJoinParams; result: TopicJoinResult };

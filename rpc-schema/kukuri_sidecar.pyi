@@ -1010,7 +1010,7 @@ class ProviderRespondParams(TypedDict, total=False):
     """Why the question cannot be answered, for the log; the provider counts as failed with `refused`. For `admission`: refuse the peer."""
 
 class ProviderRespondResult(TypedDict, total=False):
-    """Result of a valid `provider.respond` call."""
+    """Result of `provider.respond`."""
     taken: Required[bool]
     """false: the answer came too late, as the question has timed out or is no longer needed. Stop working on it."""
 
@@ -1025,7 +1025,7 @@ class ProviderUnregisterResult(TypedDict, total=False):
     """true: a provider of this name was registered."""
 
 class PublishConfig(TypedDict, total=False):
-    """Controls which of this node's addresses are published, and where. Peers look them up by endpoint id."""
+    """Controls how this node publishes its addresses, so that peers can find it by its endpoint id."""
     dns_pkarr: Literal["all", "auto", "direct", "none", "relay"]
     """At pkarr relays, which also answer DNS queries. `none`: no addresses. `relay`: only the relay URL. `direct`: only IP addresses. `all`: both. `auto`: the relay URL while a relay is in use, otherwise IP addresses."""
     dht: Literal["all", "auto", "direct", "none", "relay"]
@@ -1235,7 +1235,7 @@ class TopicInfo(TypedDict, total=False):
     """Error kind of the last failure to reach a member; null after a success."""
 
 class TopicInvalidEvent(EventHeader, total=False):
-    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message. The first message that is `too_large` is always reported."""
+    """Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`."""
     type: Required[Literal["topic.invalid"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1315,7 +1315,7 @@ class TopicListResult(TypedDict, total=False):
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicMessageEvent(EventHeader, total=False):
-    """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered."""
+    """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered."""
     type: Required[Literal["topic.message"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1424,12 +1424,12 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
     ) -> EventsUnsubscribeResult:
-        """End a subscription. It sends no events after this method's response."""
+        """End a subscription. None of the subscription's events arrive after the response to this call."""
     @overload
     def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> ConfigGetResult:
-        """Return the effective configuration, the source of each value, and the locked fields."""
+        """Return the effective configuration, each value's source, and the fields locked by the environment."""
     @overload
     def __call__(
         self, method: Literal["config.set"], /, *, timeout_s: float = ..., **params: Unpack[ConfigSetParams]
@@ -1504,7 +1504,7 @@ class Call(Protocol):
     def __call__(
         self, method: Literal["peer.send"], /, *, timeout_s: float = ..., **params: Unpack[PeerSendParams]
     ) -> PeerSendResult:
-        """Send a message to one sidecar, dialling it if necessary. No shared topic is needed."""
+        """Send a message to one peer, dialling it if necessary. No shared topic is needed."""
     @overload
     def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]
@@ -1581,12 +1581,12 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
     ) -> EventsUnsubscribeResult:
-        """End a subscription. It sends no events after this method's response."""
+        """End a subscription. None of the subscription's events arrive after the response to this call."""
     @overload
     async def __call__(
         self, method: Literal["config.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> ConfigGetResult:
-        """Return the effective configuration, the source of each value, and the locked fields."""
+        """Return the effective configuration, each value's source, and the fields locked by the environment."""
     @overload
     async def __call__(
         self, method: Literal["config.set"], /, *, timeout_s: float = ..., **params: Unpack[ConfigSetParams]
@@ -1661,7 +1661,7 @@ class AsyncCall(Protocol):
     async def __call__(
         self, method: Literal["peer.send"], /, *, timeout_s: float = ..., **params: Unpack[PeerSendParams]
     ) -> PeerSendResult:
-        """Send a message to one sidecar, dialling it if necessary. No shared topic is needed."""
+        """Send a message to one peer, dialling it if necessary. No shared topic is needed."""
     @overload
     async def __call__(
         self, method: Literal["topic.join"], /, *, timeout_s: float = ..., **params: Unpack[TopicJoinParams]

@@ -8,8 +8,8 @@
       14xx  limits
     DecodeError                       bytes from outside did not parse; counted, never sent to the application
 
-The meaning of a kind never changes; the text is for people. The first line of a class docstring describes the
-kind in the API reference.
+``kind`` is a stable name for programs to match, such as "storage_error". The error message is for people and
+may change. The first line of each class docstring appears in the API reference.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class DecodeError(ValueError):
     def named(self, codec: str) -> DecodeError:
         """Return a copy of this error that names ``codec`` as the format that failed to decode.
 
-        A decoder uses this to report an error in a nested format under its own name.
+        For example, the gossip decoder relabels an error in a nested field with ``named("gossip")``.
         """
         return DecodeError(codec, *self.args[1:])
 
@@ -170,7 +170,7 @@ class IdentityCorrupt(SidecarError):
 
 
 class StorageError(SidecarError):
-    """A file `operation` in the profile folder failed. Check free disk space and permissions."""
+    """Cannot access the profile folder; `operation` says what failed. Check disk space and permissions."""
 
     kind, code, retryable = "storage_error", 1009, True
 
@@ -197,7 +197,7 @@ class HostIdentity(SidecarError):
 
 
 class InvalidPeer(SidecarError):
-    """The text is not an endpoint id, `<id>@host:port` or ticket; `segment` and `reason` say why."""
+    """Invalid endpoint id, `<id>@host:port` or ticket. `segment` names the bad part; `reason` says why."""
 
     kind, code = "invalid_peer", 1100
 
@@ -221,7 +221,7 @@ class PeerBlocked(SidecarError):
 
 
 class UnsupportedByPeer(SidecarError):
-    """The peer takes no direct messages: it is a plain iroh node or an older sidecar. Use a topic."""
+    """The peer's software does not support direct messages. Publish the message to a shared topic instead."""
 
     kind, code = "unsupported_by_peer", 1104
 

@@ -26,8 +26,8 @@ if sys.platform == "win32":
     class _WindowsLoop(asyncio.SelectorEventLoop):
         """Selector event loop for Windows; the default proactor loop needs a thread to watch UDP sockets.
 
-        It uses ``perf_counter`` as its clock, because ``time.monotonic`` advances in steps of 16 ms before
-        Python 3.13.
+        This class uses ``perf_counter`` as its clock, because ``time.monotonic`` advances in steps of 16 ms
+        before Python 3.13.
         """
 
         def __init__(self) -> None:

@@ -43,10 +43,13 @@ class Event(Struct, tag_field="type"):
 
 
 Emit = Callable[[Event], None]
-"""A callback that receives each event. The callback runs on the event loop and must not block."""
+"""A function that emits an event. It runs on the event loop and must not block."""
 
 HandOver = Callable[[Event, Callable[[bool], None]], bool]
-"""Emits an event; returns False if it has no subscriber. The callback learns if the event reached stdout."""
+"""A function ``hand_over(event, done)`` that emits an event, or returns False if there is no subscriber.
+
+After emitting, it calls ``done(True)`` if the event reached stdout, and ``done(False)`` otherwise.
+"""
 
 
 class NodeStatus(Struct):
@@ -356,9 +359,9 @@ class NeighborDownEvent(Event, tag="topic.neighbor_down"):
 class TopicMessageEvent(Event, tag="topic.message"):
     """A message from another topic member has arrived. Each message is delivered once.
 
-    Messages from the same neighbour arrive in order. Mode `signed` also orders messages by author: a message
-    waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that
-    messages were lost or delayed. Delayed messages are still delivered.
+    Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in
+    order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one
+    `author_session` means that messages were lost or delayed. Delayed messages are still delivered.
     """
 
     topic_id: TopicIdHex
@@ -420,9 +423,10 @@ class TopicMessageEvent(Event, tag="topic.message"):
 
 
 class TopicInvalidEvent(Event, tag="topic.invalid"):
-    """Messages of a topic were rejected. Sent for the first and then for every 100th rejected message.
+    """Messages of a topic were rejected.
 
-    The first message that is `too_large` is always reported.
+    This event is sent for the first rejection, for every 100th rejection, and for the first rejection with
+    reason `too_large`.
     """
 
     topic_id: TopicIdHex

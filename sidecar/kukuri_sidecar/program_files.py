@@ -1,8 +1,8 @@
-"""Keeps the frozen program running when an update replaces or deletes its folder.
+"""Keeps the PyInstaller build running when an update replaces or deletes its folder.
 
-Many modules are imported on first use, by which time their files may be gone or belong to another version.
-The program therefore keeps its code files open. When an import finds one of them replaced, the open files
-are copied to a temporary folder, and all later imports read that copy.
+Many modules are imported on first use, by which time their files may be gone or belong to another version. We
+therefore keep the code files open. When an import finds that a file was replaced, we copy the open files to a
+temporary folder. All later imports read that copy.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def exit_now(code: int) -> NoReturn:
     try:
         _remove_copy()
         if sys.platform == "win32":
-            # Under Wine, exiting while another thread imports can hang. The lock stops its next import.
+            # Under Wine, exiting while another thread imports a module can hang. Block new imports.
             _imp.acquire_lock()
             time.sleep(_IMPORT_PAUSE_S)
     finally:
@@ -74,7 +74,10 @@ class OriginalCodeFinder:
     def find_spec(
         self, name: str, path: Sequence[str] | None, _target: object = None, /
     ) -> ModuleSpec | None:
-        """Find a module in our copy of the program's files. Return None to let PyInstaller import it."""
+        """Find a module, or return None to let PyInstaller import it.
+
+        If an update has replaced the program's files, search a temporary copy of the old files.
+        """
         # No lock is needed: Python holds its global import lock while it calls this method.
         if self.copy is None and any(map(_is_replaced, self._files_of(name))):
             self.copy = self._make_copy()
@@ -92,8 +95,8 @@ class OriginalCodeFinder:
         return [file for path, file in self._libraries.items() if stem in path or path.endswith(".zip")]
 
     def _make_copy(self) -> str:
-        # Avoid tempfile and shutil: an update has replaced our program files, so we cannot import modules
-        # until this method has copied the originals.
+        # An update has replaced our files, but we can still read the old contents through our open handles.
+        # Imports are unsafe until the copy is complete, so do not use tempfile or shutil.
         temporary = os.environ.get("TMPDIR") or os.environ.get("TEMP") or "/tmp"  # noqa: S108
         copy = os.path.join(temporary, f"kukuri-sidecar-{os.urandom(8).hex()}")
         os.mkdir(copy, 0o700)

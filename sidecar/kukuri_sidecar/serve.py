@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
 EXIT_USAGE = 2
 DESCRIPTION = "Prints one line of JSON with its addresses and serves until stdin closes or a SIGTERM."
-# Default bandwidth limit per relay client. A busy gossip topic needs about 1% of this.
+# By default, our DNS server answers queries for names under this domain.
 DEFAULT_ORIGIN = "iroh.test."
-# The default rate limit per relay client is a hundred times what a busy topic needs.
+# Default bandwidth limit per relay client. A busy gossip topic needs about 1% of this.
 DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
 # Default limit on pkarr PUT requests per client IP. It lets 3,000 endpoints publish every five minutes.
 DEFAULT_PUTS_PER_S = 10

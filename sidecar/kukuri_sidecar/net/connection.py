@@ -163,8 +163,8 @@ class Connection:
     def acknowledge_late(self) -> None:
         """Increase our ACK delay, so that more ACKs are piggybacked on data.
 
-        Call this only if the peer also increases its delay, which our loss detection then assumes. Light
-        traffic needs half as many packets, but lost packets are retransmitted later.
+        The longer delay halves the packet count under light traffic, but slows down retransmission. Call this
+        only if the peer increases its ACK delay too: our loss detection will expect late ACKs.
         """
         self._core.acknowledge_late()
 

@@ -102,7 +102,7 @@ class DatagramTransports:
         return waiting
 
     def in_words(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
-        """Rewrite a dial error for the user, replacing the virtual addresses of relays with their URLs."""
+        """Rewrite a dial error for the user, so that it identifies each relay by its URL."""
         relays, tried = self.relays, list(tried)
         if relays is None or not any(map(is_relayed, tried)):
             return error
@@ -116,6 +116,6 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        # This line runs only after a rebind has replaced the socket and cancelled ``scope``. A shutdown
-        # cancels the whole task instead, so the socket stays open for sending CONNECTION_CLOSE.
+        # A rebind has replaced this socket and cancelled ``scope``. A shutdown never reaches this line, so
+        # the socket can still send CONNECTION_CLOSE.
         udp.close()

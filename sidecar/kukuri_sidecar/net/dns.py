@@ -33,7 +33,8 @@ from kukuri_sidecar.wire.dns_query import Rcode, encode_question
 if TYPE_CHECKING:
     from kukuri_sidecar.net.udp import Address
 
-# A lookup sends one query after each of these delays (iroh 1.4.1 address_lookup/dns.rs DNS_STAGGERING_MS).
+# Send times of a lookup's queries, measured from the start of the lookup (iroh 1.4.1 address_lookup/dns.rs
+# DNS_STAGGERING_MS).
 STARTS_S = (0.0, 0.2, 0.3, 0.6, 1.0, 2.0, 3.0)
 # Each delay varies randomly by up to this fraction (iroh-dns src/dns.rs MAX_JITTER_PERCENT).
 JITTER = 0.2
@@ -70,7 +71,7 @@ async def look_up_txt(
 
 
 async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float, rng: Rng) -> list[bytes]:
-    """Return the packed IP addresses of a host that are found within ``timeout_s``, IPv4 first."""
+    """Resolve ``name`` to packed IP addresses, IPv4 first. On timeout, return the addresses found so far."""
     look_ups = [_LookUp(name, type_, servers, timeout_s, rng, Tally()) for type_ in (TYPE_A, TYPE_AAAA)]
     with anyio.move_on_after(timeout_s):
         async with anyio.create_task_group() as tasks:

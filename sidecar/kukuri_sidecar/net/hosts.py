@@ -47,9 +47,9 @@ def use_fallback(resolvers: Sequence[SocketAddr]) -> None:
 
 
 async def resolve_host(host: HostPort) -> tuple[SocketAddr, ...]:
-    """Return the addresses of a name or IP literal; empty when it does not resolve in time.
+    """Return the addresses of a name or IP literal, or an empty tuple if the lookup fails or times out.
 
-    Link-local IPv6 addresses are left out: a SocketAddr has no scope, without which they cannot be dialled.
+    A lookup omits link-local IPv6 addresses. Dialling them requires a scope id, which SocketAddr lacks.
     """
     with suppress(ValueError):
         return (SocketAddr(str(ipaddress.ip_address(host.host)), host.port),)

@@ -26,7 +26,7 @@ class Link(Struct, frozen=True):
     addresses: tuple[Interface, ...]
 
     def reaches(self, host: str) -> bool:
-        """Return whether the IP address ``host`` is in a subnet of this interface, ignoring its scope id."""
+        """Return whether ``host`` is in a subnet of this interface. A suffix such as ``%eth0`` is ignored."""
         ip = ipaddress.ip_address(host.partition("%")[0])
         return any(ip in address.network for address in self.addresses)
 

@@ -9,7 +9,8 @@ from math import inf
 
 from kukuri_sidecar.net.process import rss_bytes
 
-SPARE_BYTES = 4 << 20  # memory is released once usage exceeds its lowest observed value by this much
+# We return unused memory to the OS when our RSS is this far above the lowest RSS seen since start-up.
+SPARE_BYTES = 4 << 20
 # Interval between checks of memory usage, short enough to release memory within a minute of a peak.
 LOOK_S = 15.0
 # The interval between garbage collections doubles after each one that frees little, up to this maximum.
@@ -19,9 +20,9 @@ MAX_PAUSE_S = 960.0
 class MemoryTrimmer:
     """Returns unused memory to the operating system. The owner must call ``look`` regularly.
 
-    When usage has grown, the heap is trimmed, which takes a millisecond. If usage is still high at the next
-    check, a garbage collection frees reference cycles. That blocks the process for 3 to 9 ms, so the interval
-    between collections doubles whenever one frees almost nothing.
+    When memory usage has grown, we trim the heap, which takes 1 ms. If usage is still high at the next check,
+    we also run the garbage collector, which blocks the process for 3 to 9 ms. To limit that cost, we back off
+    exponentially while collections free little memory.
     """
 
     def __init__(

@@ -40,7 +40,7 @@ class MovableTimer:
     def move(self, at: float) -> None:
         """Move the deadline to ``at``.
 
-        A postponement of at most ``SLACK_S`` is ignored, so the timer may fire that much too early.
+        Small postponements are ignored, so the timer may fire up to ``SLACK_S`` early.
         """
         if not self.at <= at <= self.at + SLACK_S and self._reschedule is not None:
             self.at = at

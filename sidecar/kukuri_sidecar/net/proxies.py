@@ -23,9 +23,10 @@ def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> s
     """Return the proxy URL to use for ``url``, or None to connect directly.
 
     A ``configured`` proxy always wins. Otherwise the proxy comes from ``https_proxy``, ``http_proxy`` or
-    ``all_proxy`` (also in upper case). These variables do not apply to loopback hosts or to hosts in
-    ``no_proxy``. They are also ignored if the proxy's scheme is unsupported or ``url`` is invalid; ``url``
-    may come from a peer.
+    ``all_proxy`` (also in upper case). These variables are ignored if the proxy's scheme is unsupported, or
+    if the host is loopback or listed in ``no_proxy``.
+
+    Peers can send us malformed URLs, so a parse error in ``url`` returns None instead of raising.
     """
     if configured is not None:
         return configured

@@ -1,8 +1,8 @@
 """Runs the QUIC endpoint on UDP sockets, under asyncio or trio.
 
-Each connection has a handler (``ConnectionUser``), whose callbacks are called synchronously. Data written
-inside the callbacks is sent together right after them. Data written at other times is sent at the end of the
-event loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
+Each connection has a handler (``ConnectionUser``), whose callbacks are called synchronously. Writes made in
+callbacks are flushed together once the callbacks return. Other writes are flushed at the end of the event
+loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
 """
 
 from __future__ import annotations
@@ -132,10 +132,11 @@ class QuicEndpoint:
     ) -> None:
         """``accept`` returns the handler for an inbound connection, or None to refuse the connection.
 
-        ``relays`` sends datagrams through relay servers; the caller must pass datagrams received from relays
-        to the method ``relayed``. ``moved`` is called when a peer's address changes. ``noted`` is called with
-        the payload of each QUIC DATAGRAM frame. ``other_datagrams`` is called with non-QUIC datagrams;
-        without that callback, they are dropped.
+        ``moved`` is called when a peer's address changes. ``noted`` is called with the payload of each QUIC
+        DATAGRAM frame. ``other_datagrams``, if given, is called with non-QUIC datagrams.
+
+        The endpoint uses the ``relays`` transport only for sending. The caller must pass that transport's
+        incoming datagrams to ``QuicEndpoint.relayed()``.
         """
         self.dials = DialCounters()
         # Called when an iroh peer announces a new address of its own.
@@ -207,8 +208,8 @@ class QuicEndpoint:
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
         """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.
 
-        Pass the result to ``move`` to start using the sockets, or to ``release`` to discard them. By default,
-        a request for port 0 reuses a matching current socket. Set ``anew`` to force a new socket.
+        Pass the result to ``move`` to start using the sockets, or to ``release`` to discard them. If an
+        address is unchanged, its existing socket is reused. With ``anew``, port 0 always gets a new socket.
         """
         return UdpSockets(v4, v6, self._running(), anew=anew)
 
@@ -249,8 +250,8 @@ class QuicEndpoint:
         If ``endpoint_id`` is None, any endpoint is accepted. ``user_for`` is called to create the
         connection's handler as soon as the handshake completes. Cancelling this call closes the connection.
 
-        Raises NoAddresses, DialTimeout, HandshakeFailed, IdentityMismatch, Refused, Offline, LimitReached, or
-        UdpBlocked if a local firewall forbids sending.
+        Raises UdpBlocked if a local firewall forbids sending. Other failures raise NoAddresses, DialTimeout,
+        HandshakeFailed, IdentityMismatch, Refused, Offline or LimitReached.
         """
         usable = self.usable(addresses)
         if not usable:

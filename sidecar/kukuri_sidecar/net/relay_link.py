@@ -32,8 +32,8 @@ from kukuri_sidecar.wire.relay_url import canonical_relay_url, relay_key
 # retransmits their data.
 MAX_WAITING = 512
 MAX_AGE_S = 3.0  # datagrams queued for longer than this are dropped as stale, as in iroh-relay
-# Dialling a peer through a disconnected relay triggers a reconnect without backoff. This minimum interval
-# between attempts keeps peers from making us flood the relay.
+# A dial through a disconnected relay shortens the reconnect backoff, but never below this minimum. Otherwise
+# a burst of dials would flood the relay with connection attempts.
 LEAST_PAUSE_S = 1.0
 CONNECT_S = 10.0  # connect timeout, the same as in iroh-relay's client
 

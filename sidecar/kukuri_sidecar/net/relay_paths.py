@@ -31,8 +31,8 @@ PORT = 12_345  # The virtual addresses of relayed peers all use this dummy port,
 MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB with TLS
 # Rate limit on new relay connections: peers supply relay URLs, and must not make us flood those servers.
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
-# Size of the LRU table from virtual IP addresses to relayed peers. If a peer is evicted, its next datagram
-# restores the entry.
+# QUIC addresses each relayed peer by a placeholder IP. An LRU cache of this size maps these IPs back to
+# peers. An evicted peer is added again when it sends a datagram.
 MAX_PATHS = 4_096
 # A relay connection closes after this long without datagrams, as in iroh. Our home relay, through which peers
 # reach us, is exempt.
@@ -62,7 +62,9 @@ class RelayPaths:
         token_for: Callable[[str], str | None],
         changed: Callable[[], None],
     ) -> None:
-        """``receive`` is called with incoming datagrams, each paired with its sender's virtual address.
+        """``receive`` is called with incoming datagrams, as (data, address) pairs.
+
+        The address is a placeholder IP and port that identifies the sender and its relay.
 
         ``changed`` is called when a relay connects, disconnects or has a new round-trip time.
         """
@@ -152,7 +154,7 @@ class RelayPaths:
         return max((link.heard_at for link in self._links.values() if link.heard_at), default=None)
 
     def is_failing(self, url: str) -> bool:
-        """Return whether the last connection to a relay failed."""
+        """Return whether our last connection to the relay at ``url`` failed."""
         link = self._links.get(relay_key(url))
         return link is not None and not link.is_served and link.error is not None
 
@@ -179,7 +181,7 @@ class RelayPaths:
         return link.url if link else path[0]
 
     def error_of(self, address: Address) -> RelayUnavailable | None:
-        """Return the last connection error of the relay behind a virtual address, or None."""
+        """Return the last connection error of the relay through which we reach ``address``, or None."""
         link = self._links.get(relay_key(self.url_of(address) or ""))
         return link.error if link else None
 

@@ -12,10 +12,10 @@ HEAD_START_S = 0.25  # delay before the next address is tried (RFC 8305 section 
 
 
 async def connect_tcp(host: HostPort) -> SocketStream:
-    """Connect to ``host`` and return the first connection that succeeds. The caller must apply a timeout.
+    """Connect to ``host`` by racing its IP addresses (Happy Eyeballs). The caller must apply a timeout.
 
-    If no address answers promptly, the first address gets a second attempt, because TCP takes a second to
-    retransmit a lost SYN. Raises OSError if the name does not resolve or all attempts fail.
+    If no address answers promptly, we try the first address again, because TCP takes 1 s to retransmit a lost
+    SYN. Raises OSError if the name does not resolve or all attempts fail.
     """
     addresses = await resolve_host(host)
     connected: list[SocketStream] = []

@@ -111,12 +111,12 @@ class UdpSocket:
         self.address: SocketAddr = SocketAddr(host, port)
 
     def close(self) -> None:
-        """Close the socket. Cancel the ``run`` task first."""
+        """Close the socket. The caller must have cancelled the ``run`` task."""
         self._socket.close()
 
     @contextmanager
     def _sharing_port(self) -> Iterator[None]:
-        """Set SO_REUSEADDR within the block, so that the old and the new socket can share a port."""
+        """Set SO_REUSEADDR temporarily, so that two sockets can share a port during a rebind."""
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             yield

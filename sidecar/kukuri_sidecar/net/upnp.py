@@ -31,7 +31,8 @@ _CONFLICTS = ("718", "729")
 class RouterRefuses(Exception):
     """The router refused a request, sent an invalid answer or did not answer.
 
-    ``code`` is the router's error code or a short reason. The port mapping service always catches this.
+    The port mapping service always catches this exception. ``code`` is the router's error code or a short
+    reason.
     """
 
     def __init__(self, code: str) -> None:

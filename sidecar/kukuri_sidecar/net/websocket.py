@@ -37,7 +37,7 @@ CLOSE_S = 1.0  # timeout for sending the close frame
 class WebSocketEnded(Exception):
     """The peer closed the WebSocket, stopped responding or violated the protocol.
 
-    Callers must catch this exception, because it is not an RPC error.
+    This exception is internal and must never reach the application.
     """
 
 
@@ -65,7 +65,7 @@ class WebSocket:
         self._writing = anyio.Lock()
         self._max_message_bytes = max_message_bytes
         self._partial = bytearray()
-        # A close frame sets this exception. ``receive`` raises it once all earlier messages are delivered.
+        # Set when a close frame arrives. ``receive`` delivers all earlier messages, then raises this error.
         self._end: WebSocketEnded | None = None
 
     async def receive(self) -> list[bytes]:

@@ -33,8 +33,8 @@ async def find_key(pow_bits: int) -> SecretKey:
     """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work; may be cancelled."""
     search = identity.KeySearch(pow_bits)
     if not pow_bits:
-        # Without proof of work the first key will do, so generate it inline. Awaiting a thread would let the
-        # next RPC request run with the old identity.
+        # Without proof of work, generating a key is fast and needs no thread. As a result, the next RPC
+        # request already sees the new identity.
         return search.run()
     try:
         return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
@@ -83,7 +83,7 @@ def _state_before_shutdown(node: Node, secret: SecretKey) -> StartupState:
 
 
 def _with_known_peers(state: StartupState, peers: PeerPool) -> StartupState:
-    """Return a copy of ``state`` updated with what the old node knew about its peers at shutdown."""
+    """Return a copy of ``state`` that carries peer addresses, settings and bans across a key rotation."""
     book, freshness = AddressBook(), Freshness(wall_ms)
     book.adopt(state.book)
     freshness.restore(state.freshness.newest().items())

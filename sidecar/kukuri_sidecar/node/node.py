@@ -67,8 +67,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        # Start the health monitor (Insight) early. Otherwise the application would get no event when a
-        # discovery method, such as the DHT, first becomes healthy.
+        # The health monitor (Insight) reports only changes. Start it before the remaining services, so that
+        # it does not miss the moment when discovery first becomes healthy.
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
@@ -115,7 +115,7 @@ class Node:
                 self.profile.close()
 
     async def shutdown(self, deadline_s: float) -> ShutdownReport:
-        """Leave all topics, wait for acknowledgements and close all connections, within ``deadline_s``."""
+        """Leave all topics, wait for peers to ACK our data, and disconnect, all within ``deadline_s``."""
         deadline = anyio.current_time() + deadline_s
         queued_by_topic, connections = self.topics.queued_messages, list(self.endpoint.connections)
         for service in reversed(self.context.services):

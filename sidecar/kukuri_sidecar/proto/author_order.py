@@ -31,16 +31,16 @@ class _Held(Struct, Generic[KeyT, ItemT]):
 class AuthorOrder(Generic[KeyT, ItemT]):
     """A reorder buffer. Each key identifies a sender, whose items are numbered from 1.
 
-    An item waits up to ``HOLD_S`` for its missing predecessors, even if it is the first item from its sender.
-    After that, the item is delivered without them. A predecessor that arrives later is delivered at once, out
-    of order.
+    An item waits up to ``HOLD_S`` for missing predecessors and is then delivered without them. For example,
+    if we first hear from a sender at item 5, we wait for items 1-4. An item that arrives after the wait is
+    delivered immediately, out of order.
     """
 
     def __init__(self) -> None:
         self._next: dict[KeyT, int] = {}
         self._held: dict[KeyT, dict[int, _Held[KeyT, ItemT]]] = {}
-        # Buffered items in order of arrival, and thus of deadline. An item that is delivered early stays in
-        # this queue until its deadline.
+        # Buffered items in order of arrival, and thus of deadline. Removal is lazy: we skip an already
+        # delivered item when we pop it.
         self._queue: deque[_Held[KeyT, ItemT]] = deque()
         self._held_count = 0
         self._held_bytes = 0

@@ -24,7 +24,7 @@ class TokenBucket:
         if now < self._ready_at(tokens):
             return False
         self._fill(now)
-        # Clamp at zero, because rounding in ``_fill`` may leave slightly fewer than ``tokens``.
+        # Rounding errors could make the result slightly negative.
         self._tokens = max(0.0, self._tokens - tokens)
         return True
 

@@ -68,7 +68,8 @@ class PortLease:
     def on_deadline(self, now: float) -> list[bytes]:
         """Return the datagrams that renew the mapping or repeat an unanswered request.
 
-        Raises LeaseEnded if all attempts went unanswered and the mapping is absent or about to expire.
+        If all attempts go unanswered, we try again later, provided that we hold a mapping with enough time
+        left. Otherwise this raises LeaseEnded.
         """
         if self._tries < len(TRIES_S):
             return self._ask(now)

@@ -9,8 +9,8 @@ KeyT = TypeVar("KeyT", bound=Hashable)
 
 # Size of the anti-replay window, in sequence numbers. Messages older than the window count as replays.
 WINDOW = 128
-# We keep this many anti-replay windows, with LRU eviction. Each message author has its own window, and gets a
-# new window when it restarts.
+# We keep this many anti-replay windows, with LRU eviction. Each message author has its own window, and a
+# restarted author counts as a new author.
 MAX_KEYS = 10_000
 
 

@@ -123,7 +123,7 @@ class Score:
         self._rating(peer, now).since = now
 
     def disconnected(self, peer: EndpointId, now: float) -> None:
-        """Reset the peer's connected time, and prune the scores of peers inactive for ``KEPT_S``.
+        """Mark the peer as disconnected, and prune the scores of peers inactive for ``KEPT_S`` seconds.
 
         Peers that are connected or banned keep their scores.
         """

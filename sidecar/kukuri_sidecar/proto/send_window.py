@@ -1,11 +1,11 @@
 """Limits unacknowledged bytes to one peer, which keeps queues short so that urgent messages arrive soon.
 
-We measure the time from a write to its acknowledgement, for one write at a time. Two consecutive samples far
-above the path's minimum delay indicate a standing queue (as in CoDel), locally or in a router. The limit then
-drops to slightly more than the bandwidth-delay product.
+We sample the RTT by measuring how long written data takes to be acknowledged. Two consecutive samples far
+above the minimum RTT indicate a standing queue (as in CoDel), locally or in a router. The limit then drops to
+slightly more than the bandwidth-delay product.
 
-When the minimum delay is outdated, we drain the window and measure it again, like BBR's ProbeRTT. Otherwise a
-queue filled by other senders would keep shrinking our limit.
+If other senders fill the queue, sending less does not lower the RTT, and our limit would keep shrinking. The
+minimum RTT therefore expires. We then drain our data in flight and measure again, like BBR's ProbeRTT.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ STANDING_S = 0.15
 LATE_S = 0.3
 SLACK_S = 0.1  # The window allows this much queueing delay, so that the path is never idle.
 FLOOR_BYTES = 2_400  # The smallest window is two packets, like the minimum congestion window of RFC 9002.
-# Above this size, the send window is set to infinity. That is safe, because the gossip layer enforces a lower
-# limit on unacknowledged bytes.
+# Above this size, the send window becomes unlimited. That is safe, because the gossip layer has its own,
+# stricter cap on unacknowledged bytes.
 CEILING_BYTES = 1 << 20
 GROWTH = 1.25
 # While the window is unlimited, we wait this long between delay measurements, to avoid timing every write.
@@ -34,9 +34,11 @@ TRUST_S = 5.0
 class SendWindow:
     """A delay-based limit on the unacknowledged bytes sent to one peer.
 
-    ``limit`` is ``inf`` until the path shows congestion. The caller times one write at a time: it calls
-    ``wrote`` for the first write after ``watch_at``, and ``acknowledged`` when the ACK arrives. If the ACK is
-    still missing at ``late_at``, the caller must call ``hold`` before writing more.
+    ``limit`` is ``inf`` until the path shows congestion. The caller supplies RTT samples, one after another:
+
+    1. The attribute ``watch_at`` says when a sample is due. Call ``wrote`` when you next send data.
+    2. The attribute ``late_at`` is the deadline for the ACK. If it passes, call ``hold`` before sending more.
+    3. Call ``acknowledged`` when the ACK arrives.
     """
 
     __slots__ = (
@@ -57,9 +59,10 @@ class SendWindow:
         self.limit: float = inf
         self.late_at = inf
         self.watch_at = -inf  # The next round-trip measurement starts with the first write after this time.
-        # While an overdue ACK pauses writing, this holds the previous ``limit``. Otherwise it is None.
+        # When an ACK is overdue, we pause sending by setting ``limit`` to 0, and save the old limit here.
+        # None at all other times.
         self._saved_limit: float | None = None
-        self._min_rtt_s = inf  # The path's minimum delay from a write to its acknowledgement.
+        self._min_rtt_s = inf  # The smallest RTT sample, including the time that data waits in local buffers.
         self._min_rtt_at = -inf
         self._before_s = 0.0  # The previous round-trip sample, from a write to its acknowledgement.
         self._rate = 0.0  # Delivery rate in bytes/s, measured when the path was last congested.
@@ -84,7 +87,7 @@ class SendWindow:
         self._saved_limit, self.limit, self.late_at = self.limit, 0, inf
 
     def forget(self) -> None:
-        """Abandon the current round-trip measurement, because its write will never be acknowledged."""
+        """Cancel the current RTT measurement. Call this if the awaited ACK can no longer arrive."""
         if self._saved_limit is not None:
             self.limit, self._saved_limit = self._saved_limit, None
         self.late_at, self.watch_at = inf, -inf
@@ -94,8 +97,8 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
-        # If this ACK was overdue, writing is paused. Resume now, because a single late ACK may indicate
-        # packet loss rather than congestion.
+        # If we paused sending to wait for this ACK, resume. One late ACK does not prove a standing queue: a
+        # retransmission may have caused the delay.
         if self._saved_limit is not None:
             self._rate = self._size / took_s
             self.limit, self._saved_limit = min(self._saved_limit, self._fitting()), None
@@ -105,8 +108,8 @@ class SendWindow:
         least_s, self._before_s = min(took_s, self._before_s), took_s
         if least_s > self._min_rtt_s + STANDING_S:
             self._rate = self._size / took_s
-            # If the minimum delay estimate has expired, set the limit to 0. That drains the queue, so the
-            # next write measures the delay of an empty path.
+            # If the minimum RTT has expired, pause writing (limit 0) until all our data is acknowledged. The
+            # next RTT sample then excludes any queueing delay that we caused.
             self.limit = 0 if now >= self._min_rtt_at + TRUST_S else self._fitting()
         elif is_proof:
             self.limit = self._fitting()

@@ -1,9 +1,11 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-Async and queued requests run through the jsonrpcserver library, in ``_through_library``. All other requests
-call their method directly. We limit our use of the library because it takes 83 ms to import and, on its own,
-fails 7 of our 22 conformance tests. This module uses asyncio because jsonrpcserver does, and because the
-first response is sent before anyio is imported.
+Async and queued requests run through the jsonrpcserver library. All other requests call their method
+directly. We limit our use of the library because it takes 83 ms to import and, on its own, fails 7 of our 22
+conformance tests.
+
+The networking code uses anyio, but this module uses plain asyncio. jsonrpcserver needs asyncio, and the first
+response should not wait for anyio to be imported.
 """
 
 from __future__ import annotations
@@ -70,10 +72,13 @@ class Handler(Protocol):
 class Dispatcher:
     """Executes incoming JSON-RPC frames and sends the responses.
 
-    ``send`` writes a response. ``wake`` is called when a pending request ends, so that reading can resume.
-    ``may_start`` returns whether another request may start now. ``refuse`` returns an error if a method is
-    currently unavailable, otherwise None. ``on_error`` is called with the method name and the error of each
-    failed request.
+    The constructor takes these callbacks:
+
+    - ``send`` writes a response.
+    - ``wake`` signals that a pending request has ended, so the dispatcher may have room for more input.
+    - ``may_start`` returns whether another request may start now.
+    - ``refuse`` returns an error if a method is currently unavailable, otherwise None.
+    - ``on_error`` receives the method name and the error of each failed request.
     """
 
     def __init__(
@@ -197,7 +202,7 @@ class Dispatcher:
             return self._admit(_Request(name, handler, params, call, reply, size))
         try:
             outcome = handler(call, params)
-        except Exception as exc:  # every exception of a method must become an error response
+        except Exception as exc:  # whatever the handler raises must become an error response
             return self._answer(name, call, reply, _as_error(exc, name))
         if isinstance(outcome, Raw):
             return self._answer(name, call, reply, outcome)
@@ -304,7 +309,7 @@ class _Reply(Protocol):
 
 
 def _discard_response(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
-    """Discard the response body and call ``reply``, because JSON-RPC notifications get no response."""
+    """Complete a JSON-RPC notification without a response: ``reply`` sends nothing if the body is None."""
     reply(None, calls)
 
 
@@ -316,8 +321,8 @@ def _key(call: Call) -> tuple[type, Id] | None:
 class _Request:
     """A pending JSON-RPC request or notification: it is queued, or running in a task."""
 
-    # The task to cancel if the request is cancelled; None while the request is queued. This is first our own
-    # task, then the task in which jsonrpcserver runs the handler. Their result types differ, hence Any.
+    # Cancelling the request cancels this task. None while the request is queued. jsonrpcserver runs the
+    # handler in a child task, which then replaces our task here. The two result types differ, hence Any.
     task: asyncio.Task[Any] | None = None
     has_begun = False  # True once the method's code has started to run
     is_executing = False

@@ -12,8 +12,8 @@ from struct import Struct
 from typing import NamedTuple
 
 PIECE_BYTES = 1 << 16
-# Each stored event starts with this header: sequence number, number of events that the entry stands for, size
-# charged against the queue's limit, and length of the JSON that follows.
+# Header of a stored event: sequence number, count, bytes charged against the queue's limit, and JSON length.
+# The count is 1 for an ordinary event, and n for a notice that n events were dropped.
 _HEAD = Struct("=QQQQ")
 
 

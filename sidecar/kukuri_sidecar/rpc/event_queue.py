@@ -75,8 +75,8 @@ class EventQueue:
         self.bytes = 0
         self._wanted = {kind: matches(patterns, kind) for kind in TYPE_NAMES.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
-        # The event queue, oldest first. Key: sequence number. Value: (the topic's bucket, encoded event).
-        # None in place of the encoded event marks where to send a notice that events were dropped.
+        # The event queue, oldest first. Key: sequence number. Value: (per-topic state, encoded event).
+        # If the encoded event is None, the entry is a placeholder for an "events were dropped" notice.
         self._entries: dict[int, tuple[_Bucket, bytes | None]] = {}
         self._buckets: dict[str | None, _Bucket] = {}
         self.told = EventHistory()
@@ -105,7 +105,7 @@ class EventQueue:
 
     @property
     def can_lose(self) -> bool:
-        """Whether the queue holds any droppable event. Only events awaiting replay cannot be dropped."""
+        """Whether the queue holds an event that may be dropped. Events awaiting replay are never dropped."""
         return self.length > len(self._replay)
 
     def resume(self, after_seq: int, ts_ms: int) -> None:
@@ -135,7 +135,10 @@ class EventQueue:
         )
 
     def push(self, topic_id: str | None, tail: bytes) -> None:
-        """Queue an event under the next sequence number. ``tail`` is the event's JSON without the header."""
+        """Queue an event under the next sequence number.
+
+        ``tail`` is the rest of the event's JSON text, after the ``seq`` field.
+        """
         if topic_id not in self._buckets and len(self._buckets) >= MAX_TOPICS:
             topic_id = None
         bucket = self._buckets.get(topic_id)
@@ -190,8 +193,7 @@ class EventQueue:
             return _HEADER % (self.number, told.seq, told.tail)
         if not self._entries:
             return None
-        # The dict's first key is the oldest event. Finding that key takes about 2 us. Counting up from the
-        # last sequence number would be slower when many events have been dropped.
+        # Dicts keep insertion order, so the first key is the oldest event. Finding it takes about 2 us.
         seq = next(iter(self._entries))
         bucket, tail = self._entries.pop(seq)
         counts, size = 1, 0
@@ -200,7 +202,7 @@ class EventQueue:
             tail = b'"ts_ms":%d,%b}' % (bucket.lagged_ts_ms, _encoder.encode(_lagged(bucket))[1:])
             bucket.lagged_seq, bucket.missed = None, 0
         else:
-            # The oldest event of the whole queue is also the oldest event of its topic's bucket.
+            # ``bucket.seqs`` lists this topic's queued events, oldest first, so ``seq`` is at the front.
             bucket.seqs.popleft()
             if bucket.topic_id is None:
                 self._handovers.dequeued(self.number, seq)

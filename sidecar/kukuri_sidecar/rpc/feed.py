@@ -2,13 +2,13 @@
 
 Each subscription numbers its events with ``seq``. A full queue drops the oldest events of the busiest topic
 and replaces them with one ``lagged`` event. That event takes the first dropped ``seq``, and its ``missed``
-field counts the dropped events. Invariant: ordinary events delivered + sum of ``missed`` = last ``seq``.
+field counts the dropped events. Every numbered event is thus either delivered or counted in ``missed``.
 
 State-change events are throttled before they are numbered. Each node, peer or topic reports only its latest
 state, at most once per second.
 
-Sent events are kept while there is room. An application can replay them from ``after_seq``, for instance
-after a page reload. The invariant then counts from ``after_seq``.
+Sent events are kept while there is room, so a subscriber can request a replay of all events after a given
+``seq``. If some are gone, a ``lagged`` event reports how many.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from kukuri_sidecar.rpc.handovers import Handovers
 
 MAX_SUBSCRIPTIONS = 8
 MAX_BYTES = 8 << 20  # maximum size of the events of all subscriptions, including those kept for replay
-MERGE_S = 1.0  # minimum interval between two state events about the same node, peer or topic
-# State-change events are throttled per peer and per topic. This caps the size of the throttling table. Once
-# the table is full, events about new peers and topics are sent unthrottled.
+MERGE_S = 1.0  # we report at most one state change per node, peer or topic within this interval
+# We throttle state-change events for at most this many peers and topics at once. Events about any further
+# peers and topics are sent unthrottled.
 MAX_STATES = 4096
 # Dropped events are counted per topic, for at most this many topics. `topic.list` reports the counts.
 MAX_MISSED_TOPICS = 1024
@@ -54,7 +54,8 @@ class Feed:
         self._subscriptions: dict[int, EventQueue] = {}
         self._last_number = 0
         self._turn = 0
-        # The throttling table, ordered by expiry time. Key: (event type, peer or topic id).
+        # We report the state of each peer or topic at most once per second. This dict records when the next
+        # report is allowed, earliest first. Key: (event type, peer or topic id).
         self._states: dict[tuple[str, str], _State] = {}
         self._held = 0
         self._missed: dict[str, int] = {}
@@ -72,7 +73,7 @@ class Feed:
         return sum(subscription.bytes for subscription in self._subscriptions.values())
 
     def subscribe(self, types: Iterable[str] | None, topic_ids: Iterable[str] | None) -> int:
-        """Create a subscription and return its number. Delivery starts when ``release`` is called."""
+        """Create a paused subscription and return its number. ``Feed.release`` unpauses the subscription."""
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             raise LimitReached(
                 f"{MAX_SUBSCRIPTIONS} subscriptions at most",

@@ -1,8 +1,10 @@
 """Splits input into frames, delimited by newlines or by LSP-style Content-Length headers. Does no I/O.
 
-The first non-blank input byte selects the format for both input and output. An oversized frame is skipped
-without being buffered, and only its first and last bytes are returned. Parsing continues with the next frame.
-The result does not depend on how the input was divided into reads.
+The first non-blank input byte selects the format for both input and output. The result does not depend on how
+the input was divided into reads.
+
+The parser skips an oversized frame and continues with the next. It keeps only 512 bytes from each end of the
+skipped frame, so that the caller can look for the JSON-RPC request id.
 """
 
 from __future__ import annotations

@@ -17,8 +17,8 @@ class Handovers:
     """
 
     def __init__(self) -> None:
-        # Key: (subscription number, sequence number) of a queued event. Value: (the keys of that event in all
-        # subscriptions, the event's callback).
+        # Each subscription queues its own copy of an event. This dict maps each copy to (all copies of the
+        # event, the event's callback).
         self._queued: dict[_Copy, tuple[list[_Copy], _Done]] = {}
         self._writing: list[_Done] = []
 
@@ -35,12 +35,12 @@ class Handovers:
             self._writing.append(done)
 
     def written(self) -> None:
-        """Handle a completed write to stdout: call the callback of each written event with True."""
+        """Notify the events' producers that the write to stdout has succeeded."""
         while self._writing:
             self._writing.pop()(True)
 
     def dropped(self, subscription: int, seq: int) -> None:
-        """Handle a dropped event. If no other subscription still holds it, call its callback with False."""
+        """Record that a subscription dropped an event. If no copy is left, notify the event's producer."""
         if watched := self._queued.pop((subscription, seq), None):
             copies, done = watched
             copies.remove((subscription, seq))

@@ -19,7 +19,8 @@ from typing import Any
 assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Windows
 
 PARENT_GONE = "parent gone"
-# A huge kqueue low-water mark, so that ordinary input triggers no event. macOS clamps it to the buffer size.
+# We want kqueue to wake us when stdin closes, not whenever data arrives, so we set this huge low-water mark.
+# macOS clamps the mark to the pipe's buffer size.
 ANY_PIPE_BYTES = 1 << 30
 PARENT_POLL_MS = 500  # Without a pidfd, we check at this interval whether the parent process is alive.
 

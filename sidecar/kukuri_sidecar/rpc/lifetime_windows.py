@@ -21,7 +21,7 @@ LAST_KEY_EVENT = 1
 SYNCHRONIZE, QUERY_LIMITED_INFORMATION = 0x10_0000, 0x1000
 ERROR_INVALID_PARAMETER = 87  # OpenProcess fails with this code if the process does not exist
 FILE_PIPE_LOCAL_INFORMATION = 24  # This NtQueryInformationFile class describes a pipe (ntifs.h).
-NAMED_PIPE_STATE = 8  # NamedPipeState is the ninth 32-bit field of FILE_PIPE_LOCAL_INFORMATION.
+NAMED_PIPE_STATE = 8  # Index of NamedPipeState among the 32-bit fields that NtQueryInformationFile returns.
 FILE_PIPE_CLOSING_STATE = 4  # A pipe enters this state when its other end is closed.
 STDIN_POLL_S = 0.1  # We check at this interval whether stdin has been closed.
 
@@ -86,8 +86,10 @@ def _creation_time(process: int) -> int:
 def _hangs_up(fd: int) -> bool:
     """Block until the writer closes the pipe, then return True. Return False if ``fd`` is not a pipe.
 
-    This works even if the pipe holds unread input. An idle pipe causes no polling, because Windows blocks
-    NtQueryInformationFile while another thread waits in a read.
+    We poll the pipe's state, which works even if the pipe holds unread input.
+
+    The loop does not wake up while the pipe is idle. Another thread is then blocked reading the pipe, and
+    Windows suspends our query until that read returns.
     """
     query = ctypes.windll.ntdll.NtQueryInformationFile
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(fd))

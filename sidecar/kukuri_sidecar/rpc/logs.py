@@ -140,7 +140,7 @@ class StderrWriter:
             try:
                 view = view[os.write(self._fd, view) :]
             except BlockingIOError:
-                # stderr is non-blocking if it shares stdout's pipe (2>&1). Wait until the pipe has room.
+                # We make stdout non-blocking, and with 2>&1 that affects stderr too. Wait until we can write.
                 if sys.platform == "win32":
                     raise
                 poll = select.poll()

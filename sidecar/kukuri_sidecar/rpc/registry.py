@@ -87,9 +87,10 @@ def rpc(
 ) -> Callable[[Callable[..., object]], Method]:
     """Declare an RPC method ``(call, params: SomeParams) -> SomeResult``; ``params`` is optional.
 
-    The function may be async. A non-async function is called before the next request is processed, even if it
-    returns an awaitable. ``errors`` lists the errors specific to this method. An ``early`` method works
-    before ``initialize`` and bypasses the request queue and jsonrpcserver.
+    The function may be async or return an awaitable. ``errors`` lists the errors specific to this method.
+
+    An ``early`` method works before ``initialize`` and bypasses the request queue and jsonrpcserver. Declare
+    it with plain ``def`` if it must run before the next request: an ``async def`` starts later, in a task.
     """
 
     def declare(handler: Callable[..., object]) -> Method:

@@ -39,7 +39,7 @@ def declarations(document: Json) -> str:
         "/** Methods of which no param is required. */",
         "export type MethodWithoutParams = {",
         "  [M in keyof Methods]: {} extends Methods[M]['params'] ? M : never",
-        # topic.join needs either `topic` or `topic_id`, so the schema marks both as optional.
+        # Exclude topic.join: its params all look optional, but it requires either `topic` or `topic_id`.
         "}[Exclude<keyof Methods, 'topic.join'>];",
         "",
         "/** Notifications from the sidecar. */",

@@ -1,4 +1,4 @@
 """Terminal commands. Each starts this program as a child process and uses only its JSON-RPC API.
 
-The commands therefore show exactly what an application would get. The JSON-RPC server does not load them.
+The commands therefore show exactly what an application would get.
 """

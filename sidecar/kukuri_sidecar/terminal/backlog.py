@@ -37,9 +37,10 @@ class Backlog:
 
     @contextmanager
     def following(self, show: Callable[[], None]) -> Iterator[None]:
-        """Call ``show`` now, and from a background thread after peers transfer missed messages to us.
+        """Call ``show`` now, and again after each transfer of missed messages from peers.
 
-        If the ``with`` block exits during a transfer, ``show`` is called one last time.
+        The later calls run on a background thread. If the ``with`` block exits during a transfer, ``show`` is
+        called one last time.
         """
         show()
         thread = threading.Thread(target=self._follow, args=(show,), name="backlog", daemon=True)
@@ -63,9 +64,9 @@ class Backlog:
                     return
 
     def _wait_for_transfer(self) -> bool:
-        """Wait until a history transfer has started and gone quiet.
+        """Wait until missed messages start to arrive from peers, then until they stop arriving.
 
-        Return False if the chat ends before a transfer starts.
+        Return False if the program starts to exit before any arrive.
         """
         with self._changed:
             self._changed.wait_for(lambda: self._late_messages or self._is_ending)

@@ -41,8 +41,9 @@ class Chat:
 
             self.editor = LineEditor()
         self._screen = console()
-        # Ids of the messages already printed, kept to avoid printing duplicates. The deque is larger than the
-        # stored chat history, because the two evict messages in different orders.
+        # Ids of the messages already printed. We must remember each id while its message is in the chat
+        # history, or we would print the message again. The factor 4 is a safety margin, because the history
+        # does not evict messages in the order in which we printed them.
         self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
         self._printing = threading.Lock()
         # This lock blocks history reads until a publish call has returned its message id. Otherwise we could

@@ -29,7 +29,7 @@ def check_config(arguments: argparse.Namespace) -> dict[str, ConfigSource]:
 
 
 def temporary_config(arguments: argparse.Namespace) -> Layer:
-    """Return the profile's configuration for a temporary node, with the bind ports set to 0 (any port).
+    """Return the user's saved configuration with the bind ports set to 0, for use by a temporary node.
 
     Raises UnusableInput if the configuration is invalid.
     """

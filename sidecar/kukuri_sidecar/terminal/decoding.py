@@ -68,8 +68,9 @@ def decode_text(text: str, label: str) -> str:
 def split_lines(chunks: Iterable[bytes]) -> Iterator[str]:
     """Split a byte stream into lines, and yield each line without its line ending.
 
-    Invalid UTF-8 bytes become lone surrogates, so that ``decode_text`` can try another encoding. Any other
-    undecodable input raises UnusableInput.
+    The encoding is UTF-8 unless a byte order mark selects UTF-16 or UTF-32. Invalid UTF-8 bytes become lone
+    surrogates, so that the caller can try another encoding. Raises UnusableInput for invalid UTF-16, invalid
+    UTF-32 or a NUL character.
     """
     chunks, head = iter(chunks), b""
     while any(bom.startswith(head) for bom in BOMS) and (chunk := next(chunks, b"")):

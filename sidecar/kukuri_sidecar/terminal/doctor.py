@@ -95,7 +95,7 @@ def _examine(arguments: argparse.Namespace, results: dict[str, Json]) -> Json:
     results[first["id"]] = first
     try:
         answer = _diagnose(arguments, {"ephemeral": True, "config": temporary_config(arguments)}, on_event)
-    except RpcError:  # a bad environment variable also keeps the temporary node from starting
+    except RpcError:  # even an ephemeral node can fail to start, e.g. if an environment variable is invalid
         answer = {"results": [], "report": ""}
     rest = [one for one in answer["results"] if one["id"] != first["id"]]
     report = f"cannot start: {first['id']}: {first['evidence']}\n{answer['report'] or ''}"

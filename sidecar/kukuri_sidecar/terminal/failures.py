@@ -39,7 +39,8 @@ def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.
         is_documented = exc.exit_code in (EXIT_REFUSED, *EXIT_CODES.values())
         return exc.exit_code if exc.exit_code and is_documented else EXIT_INTERNAL_ERROR
     except BrokenPipeError:  # the reader has closed the pipe, as `| head` does
-        sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - keeps the flush at exit from failing too
+        # Python flushes stdout when it exits. Redirect stdout, so that the flush does not fail again.
+        sys.stdout = open(os.devnull, "w")  # noqa: SIM115 - must stay open until exit
         return 0
     except KeyboardInterrupt:
         return 0 if arguments.command in ("watch", "chat") else EXIT_INTERRUPTED

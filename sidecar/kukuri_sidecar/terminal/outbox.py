@@ -69,7 +69,7 @@ class ChatOutbox:
             self._states = dict.fromkeys(self._sent, "expired") | self._states
 
     def close(self) -> None:
-        """Print a warning about the undelivered messages, one for each cause of failure."""
+        """Group the undelivered messages by cause of failure, and print one warning per group."""
         with self._changed:
             self._is_ending = True
             counts = Counter(self._states.get(message_id, "failed") for message_id in self._sent)

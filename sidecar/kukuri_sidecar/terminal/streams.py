@@ -1,7 +1,7 @@
 """Sets up the text encoding of stdin, stdout and stderr.
 
-On Windows, we switch output to files and pipes to UTF-8. Python would otherwise use the system's code page,
-which lacks most characters. Windows consoles already support all of Unicode.
+On Windows, we use UTF-8 for redirected streams (files and pipes). Python would otherwise use the system's
+code page, which lacks most characters. Windows consoles already support all of Unicode.
 """
 
 from __future__ import annotations

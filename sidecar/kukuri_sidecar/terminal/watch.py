@@ -77,7 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _updates(view: View, host: Host, seconds: float) -> Iterator[None]:
-    """Update the view once a second, for ``seconds`` or until Ctrl-C."""
+    """Update the view once a second, until ``seconds`` have passed or the user presses Ctrl-C."""
     is_over = threading.Event()
     # Handle Ctrl-C with a flag. Rendering runs imports and finalizers, which can swallow a KeyboardInterrupt.
     signal.signal(signal.SIGINT, lambda *_: is_over.set())

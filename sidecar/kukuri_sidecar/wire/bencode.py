@@ -4,17 +4,18 @@ The decoder accepts canonical bytes only (sorted unique keys, shortest numbers),
 data`` and a value can be signed or hashed after parsing. Limits against hostile datagrams: 2,048 bytes,
 nesting depth 8, 512 items, integers of 20 digits.
 
-Why not the package bencode2 0.3.38? Decodes / encodes in thousands per second on a 2-core VM:
+The package bencode2 0.3.38 is faster. The table shows thousands of messages per second on a 2-core VM:
 
-                                  this module        bencode2
-    ping query                      144 / 330       2,990 / 3,250
-    find_node answer, 8 nodes       114 / 290       2,340 / 2,680
-    get answer with a signed item    66 / 190       1,380 / 1,790
-    get_peers answer, 50 peers       24 /  81         620 /   840
+                                     this module         bencode2
+                                   decode  encode     decode  encode
+    ping query                        144     330      2,990   3,250
+    find_node answer, 8 nodes         114     290      2,340   2,680
+    get answer with a signed item      66     190      1,380   1,790
+    get_peers answer, 50 peers         24      81        620     840
 
-The node sends at most 100 queries a second, so the difference is 0.2 % of a core. bencode2 does not limit
-items or digits (it accepts an integer of 2,000 digits), its errors have no offset, and it adds 0.65 MB of
-native code per platform.
+But we send at most 100 queries a second, so bencode2 would save only 0.2 % of a core. It does not limit items
+or digits (it accepts an integer of 2,000 digits), its errors have no offset, and it adds 0.65 MB of native
+code per platform.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ def _write(value: Encodable, out: list[bytes]) -> None:
 def _read(data: bytes, at: int, depth: int, left: list[int]) -> tuple[Value, int]:
     """Read the value at offset ``at``; return the value and the offset just after it.
 
-    ``left[0]`` is the number of items that the rest of the message may still have.
+    ``left[0]`` counts down from ``MAX_ITEMS``, to limit the number of values in the whole message.
     """
     left[0] -= 1
     if left[0] < 0:

@@ -1,12 +1,12 @@
-"""Capability flags, which advertise our extensions to the gossip protocol. Rust nodes ignore them.
+"""Capability flags, which advertise our extensions to the gossip protocol.
 
     e1 53 43   magic
     01         version
     n          flags, little-endian, in all remaining bytes
 
-We append the flags to our gossip peer data, which every node forwards unchanged. We also append them to an
-empty IHave message for our neighbors. iroh-gossip 0.101 ignores the extra bytes in both places (tested with
-real nodes).
+We send the flags as trailing bytes, which iroh-gossip 0.101 ignores (tested with real nodes). To inform
+distant peers, we append the flags to our gossiped addresses, which every node forwards unchanged. To inform a
+new neighbor, we append them to a no-op message: an IHave without entries.
 """
 
 from __future__ import annotations
@@ -26,8 +26,9 @@ class Capability(IntFlag):
 
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
     CONTROL = 2  # The peer understands our extension messages, which we append to an empty IHave message.
-    # The peer tolerates redundant copies of a gossip message: it does not reply with Plumtree's Prune. Such a
-    # peer also delays its QUIC ACKs.
+    # This flag covers two separate behaviours:
+    # 1. The peer accepts duplicates of a small gossip message without sending Plumtree's Prune.
+    # 2. Under light traffic, the peer may delay its QUIC ACKs by up to 200 ms instead of the usual 25 ms.
     COPIES = 4
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
@@ -40,7 +41,7 @@ KNOWN = OURS | Capability.HISTORY
 def encode_capabilities(capabilities: Capability) -> bytes:
     """Encode the flags that advertise our protocol extensions.
 
-    The caller appends the result to our gossiped addresses or to an empty IHave message.
+    The caller sends the result as trailing bytes, which peers without our extensions ignore.
     """
     flags = int(capabilities)
     return _MAGIC + bytes([_VERSION]) + flags.to_bytes(max(1, (flags.bit_length() + 7) // 8), "little")

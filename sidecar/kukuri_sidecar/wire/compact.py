@@ -50,7 +50,10 @@ def encode_nodes(nodes: Iterable[NodeInfo]) -> bytes:
 
 
 def decode_nodes(data: bytes, size: int) -> tuple[NodeInfo, ...]:
-    """Parse nodes of ``NODE_BYTES`` or ``NODE6_BYTES`` each. Raises DecodeError("compact")."""
+    """Parse a list of DHT nodes in compact form. Raises DecodeError if the last entry is truncated.
+
+    ``size`` is the length of one entry: ``NODE_BYTES`` for IPv4, or ``NODE6_BYTES`` for IPv6.
+    """
     if len(data) % size:
         raise DecodeError("compact", len(data) - len(data) % size, f"no multiple of {size} bytes")
     return tuple(

@@ -12,8 +12,8 @@ from kukuri_sidecar.errors import DecodeError
 # The greeting frame asks whether a peer supports direct messages. It parses as an empty IHave message, so
 # plain iroh-gossip nodes ignore it.
 _GREETING_KIND = b"\x01\x03\x00"
-# Direct messages reuse the type tag of Gossip messages. For that tag, ``FrameReader`` saves the first bytes
-# of an oversize frame, so we can tell the sender which message was too large.
+# To reject an oversized direct message, we need the message number in its header. ``FrameReader`` keeps the
+# header of an oversized frame only if the type tag is ``Gossip``, so direct messages reuse that tag.
 _MESSAGE_KIND = b"\x01\x00"
 _WELCOME_KIND, _RECEIPT_KIND = b"\x02", b"\x03"
 _GREETING = struct.Struct(">3sQ")
@@ -57,8 +57,8 @@ class DirectWelcome(NamedTuple):
 class DirectMessage(NamedTuple):
     """An application message for a single peer.
 
-    A retransmission keeps its ``message_id`` but gets a new ``number``. If ``after`` is not empty, the
-    message with that id must be delivered first.
+    A retransmission keeps its ``message_id`` but gets a new ``number``. ``after`` is either empty or the id
+    of an earlier message that must be delivered first.
     """
 
     number: int
@@ -115,7 +115,7 @@ def decode_direct(body: bytes) -> DirectFrame | None:
 def skipped_number(head: bytes) -> int:
     """Return ``DirectMessage.number`` of a message that was discarded for being too large.
 
-    ``head`` is the start of the message after its type tag, as saved in ``SkippedFrame.message_id``.
+    ``head`` holds the first bytes after the message's type tag.
     """
     return int.from_bytes(head[:8])
 

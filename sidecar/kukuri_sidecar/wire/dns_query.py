@@ -95,8 +95,7 @@ def decode_question(data: bytes) -> Question:
     if class_ not in (CLASS_IN, ANY):
         raise DecodeError("dns", reader.at, "not of class IN")
     max_bytes, has_edns = PLAIN_BYTES, False
-    # Find the EDNS OPT record. We expect at most two additional records: OPT and a signature, which we
-    # ignore.
+    # Find the EDNS OPT record. Check two additional records, because the query may also carry a signature.
     for _ in range(min(additional, 2)):
         reader.name()
         record_type, size, _, data_bytes = RECORD.unpack(reader.take(RECORD.size))
@@ -160,7 +159,8 @@ def _write_soa(out: bytearray, zone: str, ttl_s: int, written: dict[str, int]) -
 def _names_in(question: Question) -> dict[str, int]:
     """Return a name compression table with the offset of each suffix of the queried name.
 
-    The table is empty if a label of the name contains a dot.
+    Our parser escapes a dot inside a label with a backslash. Such a name would yield wrong offsets, so it
+    gets an empty table.
     """
     if "\\" in question.name or not question.name:
         return {}

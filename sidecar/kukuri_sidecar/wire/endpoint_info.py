@@ -50,9 +50,9 @@ def sign_endpoint_data(
 ) -> SignedPacket:
     """Encode ``data`` as TXT records in a signed pkarr packet, in iroh's order: relays, addresses, user data.
 
-    If the DNS message exceeds 500 bytes, we drop addresses and then relays, last first. Raises
-    LocalProtocolError for an unusable relay URL or more than 245 bytes of user data. Avoid ``=`` in a value,
-    because iroh truncates the value there.
+    While the DNS message exceeds 500 bytes, we drop the last address, or the last relay if no address is
+    left. Raises LocalProtocolError for an unusable relay URL or more than 245 bytes of user data. Avoid ``=``
+    in a value, because iroh truncates the value there.
     """
     if not all(map(is_relay_url, data.relay_urls)):
         raise LocalProtocolError(f"no relay URLs: {data.relay_urls}")

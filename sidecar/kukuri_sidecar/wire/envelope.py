@@ -1,17 +1,19 @@
 """Signed envelope v1, which wraps a gossip payload with its author, timestamp and sequence number.
 
-    off  size
-      0     4  magic f5 53 47 31; f5 never starts UTF-8, so no text or JSON begins like this
-      4     1  flags: bit 0 sealed payload, bit 1 fragment header, bit 2 author key is not the node key
-      5    32  author
-     37     6  the author's clock, Unix ms
-     43     4  session, random per process start
-     47     4  seq per (author, topic, session), from 1
-     51     n  payload
-     51+n  64  Ed25519 over "iroh-sidecar/gossip-envelope/1" 00, the topic id and everything before
+    offset  size
+         0     4  magic f5 53 47 31; f5 is invalid in UTF-8, so no text or JSON begins like this
+         4     1  flags; bits 0-2 are reserved (see the ``FLAG_*`` constants), and we send 0
+         5    32  the author's public key
+        37     6  the author's clock, Unix ms
+        43     4  session id, chosen at random when the process starts
+        47     4  sequence number; starts at 1 for each author, topic and session
+        51     n  payload
+      51+n    64  Ed25519 signature
 
-Integers are big-endian. The topic id is signed but not carried, so an envelope is invalid in any other topic.
-The receiver must check the timestamp and detect replays itself. The format is our own.
+The signature covers, in this order: the NUL-terminated string "iroh-sidecar/gossip-envelope/1", the topic id,
+and the envelope's first 51+n bytes. An envelope is therefore valid in only one topic.
+
+Integers are big-endian. The receiver must check the timestamp and detect replays. The format is our own.
 """
 
 from __future__ import annotations
@@ -73,10 +75,10 @@ def seal(
 
 
 def parse_envelope(content: bytes) -> Envelope | None:
-    """Parse a gossip message's content without checking the signature; None if it is not an envelope.
+    """Parse an envelope, our signed wrapper around a gossip payload, without checking the signature.
 
-    Raises DecodeError("envelope") for unknown flags, which mean a newer version. Such a message must be
-    neither delivered nor forwarded.
+    Returns None if ``content`` is not an envelope. Raises DecodeError for unknown flags, which mean a newer
+    version. The caller must neither deliver nor forward a message with unknown flags.
     """
     if len(content) < OVERHEAD_BYTES or not content.startswith(_MAGIC):
         return None

@@ -12,8 +12,8 @@ from unicodedata import normalize, ucd_3_2_0
 
 from kukuri_sidecar.wire.pasted import INVISIBLE
 
-# Different keyboards produce different code points for the same symbol. Each character of a value is
-# normalised to its key.
+# Different keyboards produce different code points for the same symbol. This table maps each canonical
+# character to the look-alikes that it replaces.
 _VARIANTS = {
     "~": "\u301c\u223c",
     "-": "\u2010\u2012\u2013\u2014\u2015\u2212",
@@ -28,8 +28,8 @@ _VARIANTS = {
     "\N{LATIN SMALL LETTER T WITH CEDILLA}": "\u021b",
 }
 _REPLACEMENTS = {ord(variant): sign for sign, variants in _VARIANTS.items() for variant in variants}
-# We normalise only the characters of Unicode 3.2, plus these common later additions: capital sharp s, the
-# Reiwa era sign and the Georgian capitals.
+# We normalise a fixed set of characters, so that all Python versions give the same result. The set is Unicode
+# 3.2 plus these common later additions: capital sharp s, the Reiwa era sign and the Georgian capitals.
 _NEWER = re.compile("[\u1e9e\u32ff\u1c90-\u1cba]")
 
 

@@ -36,10 +36,11 @@ MAX_ROUND = 0xFFFF
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-# These magic bytes start our extension of a Gossip message, which names the Plumtree tree to forward it on.
+# We extend Plumtree with one broadcast tree per publisher. To select a tree, a Gossip message ends with these
+# magic bytes and the tree's id.
 _TREE_MAGIC = b"\xe1ST"
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
-# A Gossip message's fixed overhead: two enum tags, the message id, a scope tag and a one-byte hop count.
+# Fixed overhead of a Gossip message: type tags (2 bytes), message id, scope (1 byte) and hop count (1 byte).
 _GOSSIP_FIXED_BYTES = 2 + ID_BYTES + 2
 _MIN_PEER_BYTES = ID_BYTES + 1
 _MAX_IHAVE_BYTES = ID_BYTES + 3  # an IHave entry is a message id and a hop count varint of up to 3 bytes
@@ -109,9 +110,11 @@ class Disconnect(NamedTuple):
 class Gossip(NamedTuple):
     """A broadcast payload and its message id, which is not yet verified.
 
-    ``round`` is the hop count, or None for a message to direct neighbors only. ``tree`` is our optional
-    extension, which selects a Plumtree broadcast tree. A tree is identified by the id prefix of the message
-    that built it. Rust nodes neither read nor forward this field.
+    ``round`` is the hop count, or None for a message to direct neighbors only.
+
+    ``tree`` is our optional extension, which Rust nodes neither read nor forward. A publisher floods one
+    message, and the links that deliver it first form a broadcast tree. Later messages follow that tree by
+    setting ``tree`` to the first 8 bytes of the flooded message's id.
     """
 
     id: MessageId
@@ -172,9 +175,9 @@ def decode(body: bytes) -> GossipMessage:
 
 
 def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
-    """Parse a gossip message and return it with any trailing bytes. Raises DecodeError("gossip").
+    """Parse a gossip message and return it with any trailing bytes. Raises DecodeError if it is malformed.
 
-    We send our own control data as trailing bytes of an empty IHave, which iroh-gossip ignores.
+    iroh-gossip ignores trailing bytes, so we use them to carry our protocol extensions.
     """
     message, end = _decode(body)
     return message, body[end:]
@@ -212,13 +215,17 @@ def frame(body: bytes, max_bytes: int) -> bytes:
 def stream_header(topic_id: TopicId) -> bytes:
     """Return the header frame that starts a gossip stream and names its topic.
 
-    Send it with the first message: an incomplete header stops iroh-gossip from reading our other streams.
+    Once iroh-gossip sees a new stream, it reads none of our other streams until this header has arrived. So
+    write the whole header at once, together with the first message.
     """
     return b"\x00\x00\x00\x20" + topic_id
 
 
 class SkippedFrame(NamedTuple):
-    """A frame discarded as too large. ``message_id`` is unverified, and None for a non-Gossip message."""
+    """A frame discarded as too large.
+
+    If the frame's message type is ``Gossip``, ``message_id`` is its unverified id. Otherwise it is None.
+    """
 
     size: int
     message_id: MessageId | None

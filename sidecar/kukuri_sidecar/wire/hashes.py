@@ -46,11 +46,15 @@ def tracker_message_hash(content: bytes) -> bytes:
 
 
 def derive_topic_id(name: str, derive: TopicDerivation) -> TopicId:
-    """Hash a topic's name into its id. Raises DecodeError("topic") unless the name has 1-256 UTF-8 bytes.
+    """Hash a topic's name into its id. Raises DecodeError unless the name has 1-256 UTF-8 bytes.
 
-    ``derive`` selects the hash. ``blake3`` is BLAKE3(name), and ``kukuri_hint`` is BLAKE3("hint/" + name).
-    ``sha512`` is the first 32 bytes of SHA-512(name), as in the crate distributed-topic-tracker.
-    ``folded`` is BLAKE3(fold_name(name)); it also refuses a name without a visible character.
+    ``derive`` selects the hash:
+
+    - ``blake3``: BLAKE3(name).
+    - ``kukuri_hint``: BLAKE3("hint/" + name).
+    - ``sha512``: the first 32 bytes of SHA-512(name), as in the Rust crate ``distributed-topic-tracker``.
+    - ``folded``: BLAKE3 of the name after normalising its case, spaces and look-alike characters. The name
+      must contain a visible character.
     """
     try:
         raw = name.encode()

@@ -1,11 +1,13 @@
-"""Codec for "hello" messages, which ask a connected peer for its wall-clock time and random process id.
+"""Codec for "hello" messages, which ask a connected peer for its wall-clock time and instance id.
 
-    off  size
-      0     4  magic e1 53 48, version 01
-      4     1  number of the request, repeated in the answer
-      5     1  whether the sender has seen two processes with the receiver's endpoint id (``CopyStatus``)
-      6     8  only in an answer: a random number, chosen when the sender's node started
-     14     8  only in an answer: the sender's clock, Unix ms, signed
+The instance id is a random number that a node chooses at start-up.
+
+    offset  size
+         0     4  magic e1 53 48, version 01
+         4     1  request number, echoed in the answer
+         5     1  whether the sender has seen two processes using the receiver's endpoint id
+         6     8  only in an answer: instance id (uint64)
+        14     8  only in an answer: Unix time in ms (int64)
 
 A message travels in a QUIC DATAGRAM frame (RFC 9221). Integers are big-endian. The format is our own.
 """
@@ -44,7 +46,7 @@ class HelloRequest(NamedTuple):
 
 
 class HelloAnswer(NamedTuple):
-    """Answers a ``HelloRequest`` with the sender's wall-clock time and ``instance``, both unverified.
+    """Answers a ``HelloRequest`` with the responder's wall-clock time and instance id, both unverified.
 
     ``instance`` is chosen at random on start-up, so it distinguishes processes that share an endpoint id.
     """

@@ -70,9 +70,9 @@ def time_of(position: bytes) -> int:
 
 
 def numbering_of(position: bytes) -> tuple[bytes, int]:
-    """Return (sender, sequence number) from a message's sort key.
+    """Extract (author id + session id, sequence number) from a message's sort key.
 
-    The sender is the author's id followed by a session id, which changes when the author restarts.
+    The session id changes when the author restarts.
     """
     return position[TIME_BYTES:-4], int.from_bytes(position[-4:])
 

@@ -1,13 +1,14 @@
-"""Messages in which two peers exchange their addresses for hole punching, over their relayed connection.
+"""Messages in which two connected peers exchange addresses for hole punching.
 
     e1 53 57   magic
     01         version
-    number     varint: the attempt, chosen by the side that asks
+    number     request id (varint), echoed in the answer
     answer     00 in a request, 01 in an answer
-    seen       option: the receiver's address as the sender sees it; absent while the connection is relayed
-    addresses  up to 8, at which the sender may be reachable
+    seen       optional: the receiver's address as the sender observes it on a direct connection
+    addresses  up to 8 addresses at which the sender may be reachable
 
-A message travels in a QUIC DATAGRAM frame (RFC 9221), which plain iroh nodes ignore. Fields are in postcard.
+The fields use Rust's ``postcard`` serialization format. A message travels in a QUIC DATAGRAM frame (RFC
+9221), either directly or through a relay. Plain iroh nodes ignore these frames.
 """
 
 from __future__ import annotations

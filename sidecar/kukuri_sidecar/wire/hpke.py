@@ -1,14 +1,19 @@
-"""HPKE (RFC 9180) as in the Rust crate ed25519-dalek-hpke: one suite, one message per key, base mode.
+"""Single-shot HPKE (RFC 9180) in base mode, compatible with the Rust crate ``ed25519-dalek-hpke``.
 
-    key length u64 LE = 32 | ephemeral X25519 public key[32] | ciphertext and tag[n + 16]
+An encrypted message consists of:
 
-Suite: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305. The receiver's X25519 key is derived from
-its Ed25519 key: the secret scalar is SHA-512(seed)[:32], clamped. Info and associated data are the crate's
-constants.
+     8 bytes  length of the next field, little-endian
+    32 bytes  ephemeral X25519 public key
+     n bytes  ciphertext
+    16 bytes  AEAD tag
 
-No other module of this layer imports ``cryptography``; its X25519 refuses all-zero shared secrets, as RFC
-9180 section 7.1.4 demands. HKDF takes four lines and is written out. Source: RFC 9180 sections 4.1, 5.1 and
-7; ed25519-dalek-hpke 0.0.5 src/lib.rs.
+The suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, ChaCha20Poly1305. The receiver's X25519 private key is
+SHA-512(Ed25519 seed)[:32], clamped. HPKE's ``info`` and ``aad`` inputs are constants from the crate.
+
+We rely on the ``cryptography`` package to reject all-zero shared secrets, as RFC 9180 section 7.1.4 demands.
+We implement HKDF ourselves, because it takes only four lines.
+
+Sources: RFC 9180 sections 4.1, 5.1 and 7; ed25519-dalek-hpke 0.0.5 src/lib.rs.
 """
 
 from __future__ import annotations
@@ -23,9 +28,10 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from kukuri_sidecar.errors import DecodeError
 
 KEY_BYTES = 32
-OVERHEAD_BYTES = 56  # encryption adds the key length (8), the ephemeral key (32) and the AEAD tag (16)
+OVERHEAD_BYTES = 56  # encryption adds an 8-byte length prefix, a 32-byte ephemeral key and a 16-byte AEAD tag
 
-_KEM_SUITE = b"KEM\x00\x20"  # RFC 9180's suite_id for DHKEM(X25519, HKDF-SHA256)
+# Identifies the key encapsulation mechanism, DHKEM(X25519, HKDF-SHA256) (RFC 9180 section 4.1).
+_KEM_SUITE = b"KEM\x00\x20"
 # RFC 9180's suite_id for DHKEM(X25519, HKDF-SHA256) with HKDF-SHA256 and ChaCha20Poly1305.
 _HPKE_SUITE = b"HPKE\x00\x20\x00\x01\x00\x03"
 _VERSION = b"HPKE-v1"
@@ -39,7 +45,9 @@ _ASSOCIATED_DATA = b"arbitrary_seal_bytes"
 
 
 def seal(receiver_seed: bytes, plaintext: bytes, ephemeral: bytes) -> bytes:
-    """Encrypt to the Ed25519 key derived from ``receiver_seed``, a secret that both sides share.
+    """Encrypt ``plaintext`` to the X25519 key pair derived from ``receiver_seed``.
+
+    The sender knows this private seed because all members of a topic share one key pair.
 
     ``ephemeral`` must be 32 fresh random bytes. If they are ever reused, the plaintext can be recovered.
     """

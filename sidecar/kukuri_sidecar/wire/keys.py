@@ -20,8 +20,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-# We cache the public key validation of this many endpoint ids (0.7 MB). That is twice the number of peers in
-# the HyParView passive views of 64 topics.
+# Size of the cache that records whether an endpoint id is a valid public key (0.7 MB). By default a node can
+# join 64 topics, and their HyParView passive views fill about half of the cache.
 MAX_CHECKED_IDS = 4_096
 
 
@@ -75,11 +75,11 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:
     """Return whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
 
-    This check is stricter than iroh's decoder: it also rejects low-order and non-canonical points. iroh
-    rejects those only in a handshake, so honest peers may forward them. Callers should therefore skip an
-    invalid id and keep the rest of the message.
+    We reject low-order and non-canonical points. iroh rejects them in handshakes, but accepts and forwards
+    them in gossip messages. An invalid id can thus come from an honest peer, so callers should skip the id
+    and keep the rest of the message.
 
-    Never forward an invalid id. A Rust peer stops reading the stream if an id is not a curve point.
+    Never forward an invalid id. An iroh peer stops reading the stream if an id is not a curve point.
     """
     return _is_valid_point(endpoint_id)
 

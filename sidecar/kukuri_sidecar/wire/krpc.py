@@ -17,7 +17,8 @@ from kukuri_sidecar.wire.mutable_item import MutableItem
 
 # Our client version. It must have 4 bytes, or the Rust crate mainline drops the message.
 VERSION = b"KS\x00\x01"
-# Length of our transaction ids. The Rust crate mainline (6 and later) drops queries with any other length.
+# Length of our transaction ids. Since version 6, the Rust DHT library ``mainline`` drops queries whose id has
+# any other length.
 TID_BYTES = 4
 MAX_TID_BYTES = 64  # limit on a received transaction id, which our response has to echo
 MAX_TOKEN_BYTES = 64  # limit on a write token; bittorrent-dht uses 20 bytes, libtorrent and mainline 4
@@ -86,7 +87,8 @@ class AnnouncePeerQuery(NamedTuple):
 class Get(NamedTuple):
     """Asks for the BEP 44 item at ``target``. The value is returned only if the item's seq exceeds ``seq``.
 
-    Our lookups of mutable items always set ``seq`` (0 if unknown).
+    Without ``seq``, the Rust DHT library ``mainline`` looks only for immutable items. So we send 0 when we
+    look up a mutable item whose seq we do not know.
 
     ``token`` is our extension, which other implementations ignore. A node may withhold the value until it has
     validated our address. We then repeat the query with the token from that node's response.

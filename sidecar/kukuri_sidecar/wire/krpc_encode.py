@@ -31,7 +31,7 @@ _WANT_NAMES = ((Want.NODES, b"n4"), (Want.NODES6, b"n6"))
 def encode(message: Query | Response | Error) -> bytes:
     """Encode a KRPC message as a datagram.
 
-    Only queries carry the read-only flag, because the Rust crate mainline drops responses that have it.
+    We set the read-only flag only in queries: the Rust DHT library ``mainline`` drops flagged responses.
     """
     fields: _Fields = {b"t": message.tid}
     if message.version is not None:

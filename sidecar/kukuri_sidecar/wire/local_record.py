@@ -1,27 +1,31 @@
 """Multicast DNS messages by which iroh nodes find each other, compatible with the Rust crate swarm-discovery.
 
-    question    PTR _irohv1._udp.local
-    answers     PTR _irohv1._udp.local -> <id>._irohv1._udp.local      (0.6.5 and later)
-                SRV <id>._irohv1._udp.local -> port, <id>-<port>.local    one per port
-                TXT <id>._irohv1._udp.local: relay=<url>, user-data=<text>, and our extension t=<topic tags>
-    additional  A, AAAA <id>-<port>.local
-                TXT _irohv1._udp.local: our extension of a question, w=<salt and tags of the wanted endpoints>
+A query asks for the PTR records of _irohv1._udp.local. Each node responds with these records, where ``<id>``
+is its endpoint id in base32:
 
-``<id>`` is base32. Older releases always send TTL 0, so TTL 0 alone does not withdraw a record. Only an
-answer with a PTR of TTL 0 and no addresses is a goodbye; Rust nodes ignore it. Sources:
-swarm-discovery 0.6.6 src/sender.rs, receiver.rs; iroh-mdns-address-lookup 0.6.1 src/lib.rs.
+    PTR      _irohv1._udp.local        <id>._irohv1._udp.local (since swarm-discovery 0.6.5)
+    SRV      <id>._irohv1._udp.local   port and host name <id>-<port>.local (one record per port)
+    TXT      <id>._irohv1._udp.local   relay=<url>, user-data=<text>
+    A, AAAA  <id>-<port>.local         IP address (in the additional section)
 
-Members of a topic recognise each other by a **tag** of 24 bits, which differs for each endpoint:
+Old releases of the crate send every record with TTL 0. We therefore treat a response as a goodbye only if its
+PTR record has TTL 0 and it lists no addresses. Rust nodes ignore goodbyes.
 
-    BLAKE3( "kukuri-sidecar/local/tag/1" 00 | topic id[32] | proof[32] | endpoint id[32] )[:3]
+We add two extensions, which Rust nodes also ignore:
 
-``proof`` is as in ``rendezvous_key``. The tags tell other nodes only how many topics an endpoint is in. A
-question names the endpoints that it looks for in the same way; they answer even when enough other nodes have
-done so:
+1. A response lists the node's topics in the TXT attribute ``t``, as one hash per topic. Only a topic's
+   members can recognise its hash. Other nodes learn just the number of topics.
 
-    BLAKE3( "kukuri-sidecar/local/wanted/1" 00 | salt[3] | endpoint id[32] )[:3]
+       secret_hash = SHA-512(topic secret)[:32], or 32 zero bytes if the topic has no secret
+       hash = BLAKE3("kukuri-sidecar/local/tag/1" + 0x00 + topic_id + secret_hash + endpoint_id)[:3]
 
-Rust nodes ignore everything after the question itself.
+2. A node normally stays silent once enough other nodes have answered a query. A query can name nodes that
+   must answer anyway. It then carries an additional TXT record, whose attribute ``w`` holds a 3-byte salt and
+   one hash per node.
+
+       hash = BLAKE3("kukuri-sidecar/local/wanted/1" + 0x00 + salt + endpoint_id)[:3]
+
+Sources: swarm-discovery 0.6.6 src/sender.rs, receiver.rs; iroh-mdns-address-lookup 0.6.1 src/lib.rs.
 """
 
 from __future__ import annotations
@@ -118,10 +122,11 @@ def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
     """Encode an mDNS query for all iroh nodes.
 
-    A node normally suppresses its answer once enough other nodes have answered. The first ``MAX_WANTED``
-    endpoints in ``wanted`` are asked to answer regardless.
+    A node normally suppresses its answer once enough other nodes have answered. The query asks the nodes in
+    ``wanted`` (at most ``MAX_WANTED``) to answer anyway.
 
-    ``salt`` is 3 random bytes, so that observers cannot see whether two queries ask for the same endpoint.
+    The query carries salted hashes of their ids, so observers cannot see whether two queries ask for the same
+    node. ``salt`` must be 3 random bytes.
     """
     tags = [_wanted_tag(salt, endpoint_id) for endpoint_id in wanted][:MAX_WANTED]
     out, names = bytearray(HEADER.pack(0, 0, 1, 0, 0, bool(tags))), dict[str, int]()
@@ -139,7 +144,10 @@ def is_question(data: bytes) -> bool:
 
 
 def encode_record(record: LocalRecord) -> bytes:
-    """Encode the mDNS response that announces ``record``. Up to 16 addresses and 120 topic hashes fit."""
+    """Encode the mDNS response that announces ``record``.
+
+    One datagram has room for up to 16 addresses and 120 topic hashes.
+    """
     message = _Message()
     label = encode_base32(record.endpoint_id)
     owner = f"{label}.{_SERVICE}"
@@ -314,7 +322,8 @@ def _wanted_tag(salt: bytes, endpoint_id: EndpointId) -> bytes:
 def _read_wanted(reader: Reader) -> tuple[bytes, ...]:
     """Read the TXT record in which an mDNS query lists the endpoints that it is looking for.
 
-    Returns the salt followed by the hashed endpoint ids. Any other record gives an empty tuple.
+    The record holds a random salt and a salted hash of each endpoint id. Returns ``(salt, *hashes)``, or an
+    empty tuple for any other record.
     """
     with suppress(DecodeError):
         name, type_, _, _, size = reader.head()

@@ -1,6 +1,7 @@
 """Removes what chat programs, QR codes and input methods add to a ticket, an id or an address.
 
-The results still need parsing. Valid text keeps its meaning. Never apply this to data from the network.
+The caller must still parse the result. Input that was already valid parses to the same value after cleaning.
+Never clean data from the network.
 """
 
 from __future__ import annotations
@@ -56,7 +57,8 @@ def clean_peer(text: str) -> str:
     if len(text) > MAX_PEER_TEXT_CHARS:
         return text
     text = clean_address(text)
-    # Do not split text that starts with "<id>@", because any "--peer" in it belongs to the host name.
+    # The user may have pasted a whole command line, so keep only what follows "--peer". Skip this step for a
+    # plain address such as "<id>@my--peer.example:4433".
     if not re.match("[0-9A-Za-z]{52,64}@", text):
         text = re.split(_PEER_OPTION, text, maxsplit=1)[-1]
     id_text, at, address = text.partition("@")

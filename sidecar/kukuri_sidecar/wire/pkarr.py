@@ -1,13 +1,16 @@
-"""pkarr packets: a DNS message signed by the key that it describes.
+"""pkarr packets: DNS records that the owner of an Ed25519 key signs and publishes under that key.
 
-    32  Ed25519 public key
-    64  signature of the BEP 44 item (no salt) whose seq is the timestamp and whose value is the DNS message
-     8  timestamp, big-endian microseconds since 1970
-     n  DNS message, at most 1,000 bytes
+    32 bytes  public key
+    64 bytes  signature
+     8 bytes  timestamp, big-endian microseconds since 1970
+     n bytes  DNS message, at most 1,000 bytes
 
-This layout lets the DHT store a packet as a mutable item. A pkarr relay's HTTP body is the packet without its
-key. The relay specification is inconsistent about a DNS message of exactly 1,000 bytes, so we accept that
-size. Sources: the pkarr design documents; iroh 1.0.3 iroh-dns/src/pkarr.rs.
+A packet is signed like a BEP 44 mutable item, so the DHT can store it. The item's seq is the timestamp, its
+value is the DNS message, and it has no salt.
+
+A pkarr relay's HTTP body is the packet without the public key. The relay specification is inconsistent about
+a DNS message of exactly 1,000 bytes; we accept that size. Sources: the pkarr design documents; iroh 1.0.3
+iroh-dns/src/pkarr.rs.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ class SignedPacket(NamedTuple):
         return self.public_key + self.to_relay_payload()
 
     def to_relay_payload(self) -> bytes:
-        """Return the packet without its key, which is the HTTP body format of pkarr relays."""
+        """Return the HTTP body for a pkarr relay: the packet without its public key."""
         return self.signature + self.timestamp_us.to_bytes(_TIMESTAMP_BYTES, "big") + self.dns
 
     def to_item(self) -> MutableItem:

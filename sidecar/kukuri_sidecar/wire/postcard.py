@@ -135,7 +135,7 @@ def read_seq(buffer: bytes, offset: int, item: Reader[T], min_item_bytes: int) -
 
 
 def encode_socket_addr(addr: SocketAddr) -> bytes:
-    """Return serde's form of ``std::net::SocketAddr``: ``00`` ip4[4] or ``01`` ip6[16], then the port."""
+    """Encode a Rust ``SocketAddr``: a tag byte (0 = IPv4, 1 = IPv6), the IP address, and a varint port."""
     packed = addr.packed
     return (b"\x00" if len(packed) == _IPV4_BYTES else b"\x01") + packed + encode_varint(addr.port)
 

@@ -144,10 +144,10 @@ Frame = (
 
 
 def answer(challenge: bytes, secret: SecretKey, url: str | None = None) -> bytes:
-    """Sign the relay's challenge and return the ClientAuth frame.
+    """Return the ClientAuth frame that answers the relay's challenge.
 
-    ``url`` is the relay's canonical URL in protocol version 3, and None in version 2. We sign a hash of the
-    challenge, so that a relay cannot make us sign arbitrary bytes.
+    We sign only a hash of the challenge, so that a relay cannot make us sign arbitrary bytes. In protocol
+    version 3, the hash also covers ``url``, the relay's canonical URL. Pass None for version 2.
     """
     signature = secret.sign(_signed(challenge, url))
     return bytes((FrameType.CLIENT_AUTH,)) + secret.endpoint_id + encode_bytes(signature)

@@ -1,7 +1,7 @@
-"""Canonical relay URLs. We use this form to compare relays, to dial them and to sign their challenges.
+"""Normalises relay URLs. We use the canonical URL to identify a relay, dial it and authenticate to it.
 
-Published addresses, tickets and RPC results keep the URL's original spelling, because applications compare it
-with their configuration. Source: iroh-base 1.6.0 src/relay_url.rs, and the WHATWG URL standard for paths.
+Published addresses, tickets and RPC results keep the original URL, so that applications recognise the URL
+that they configured. Source: iroh-base 1.6.0 src/relay_url.rs, and the WHATWG URL standard for paths.
 """
 
 from __future__ import annotations

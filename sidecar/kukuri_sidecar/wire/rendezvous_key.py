@@ -34,9 +34,10 @@ def key_material(topic_id: TopicId, secret: bytes | None, epoch: int) -> bytes:
 
 
 def epochs_at(unix_s: float) -> list[int]:
-    """Return the numbers of the six-hour periods whose infohashes are in use at ``unix_s``.
+    """Return the epochs that are valid at ``unix_s``, the current epoch first.
 
-    The current period comes first. Near a boundary, the adjacent period follows, to tolerate clock skew.
+    A topic's DHT infohash changes every six hours, and each such period is an epoch. Near a boundary, the
+    adjacent epoch is valid too, to tolerate clock skew.
     """
     epoch = int(unix_s // EPOCH_S)
     epochs = [epoch]

@@ -1,10 +1,9 @@
 """A DHT item (BEP 44) that lists a topic's most recent members. Any topic member may update this "roster".
 
-    seeds   SHA-512( "kukuri-sidecar/rendezvous/roster/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
-    value   up to 4 endpoint ids[32 each], the latest writer first, sealed as in ``hpke``
+The item's value is a list of up to four 32-byte endpoint ids, newest first, encrypted with HPKE (RFC 9180).
 
-The first half of ``seeds`` yields the signing key, and the second half the encryption key. ``proof`` and
-``epoch`` are defined in ``rendezvous_key``. The format is our own.
+All members derive the same signing and encryption keys from the topic id, the topic's optional secret and the
+time. The keys change every six hours. The format is our own; docs/wire/dht.md specifies it.
 """
 
 from __future__ import annotations

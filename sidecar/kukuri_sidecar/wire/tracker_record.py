@@ -1,11 +1,23 @@
 """DHT records by which topic members find each other, as in the Rust crate distributed-topic-tracker 0.3.
 
-Each topic has one BEP 44 item per Unix minute, called a slot. Every member can derive the slot's signing key
-from the topic. All writers use the highest possible seq, so each DHT node decides which record to keep.
+A topic gets a new BEP 44 item, called a slot, every minute. Every member can derive the slot's signing key
+and write a record there. All writers use the maximum sequence number, so no record counts as newer than
+another. Each DHT node breaks the tie in its own way.
 
-    item value   length u32 LE | sealed record | sealed one-time seed[88]   (both sealed as in ``hpke``)
-    record       topic[32] | minute u64 LE | publisher[32] | content | Ed25519 of all before[64]
-    content      5 active peers[32 each] | 5 hashes of messages[32 each]; unused places are zero
+A record consists of:
+
+     32 bytes  topic id
+      8 bytes  minutes since 1970, little-endian
+     32 bytes  the publisher's endpoint id
+    160 bytes  up to 5 ids of active peers, zero-padded
+    160 bytes  up to 5 message hashes, zero-padded
+     64 bytes  the publisher's Ed25519 signature over the preceding fields
+
+The BEP 44 value holds the record, encrypted with HPKE:
+
+      4 bytes  length of the next field, little-endian
+      n bytes  the record, encrypted to a one-time key
+     88 bytes  the seed of the one-time key, encrypted to a key that all members share
 
 Source: distributed-topic-tracker 0.3.5 src/crypto/{keys,record}.rs, src/gossip/mod.rs.
 """
@@ -35,7 +47,7 @@ CONTENT_BYTES = ID_BYTES * (MAX_RECORD_PEERS + MAX_MESSAGE_HASHES)
 
 SEAL_RANDOM_BYTES = 3 * hpke.KEY_BYTES
 
-# Record header fields: topic id, Unix minute, publisher's endpoint id.
+# Record header fields: topic id, timestamp (minutes since 1970), publisher's endpoint id.
 _HEAD = struct.Struct("<32sQ32s")
 _LENGTH = struct.Struct("<I")
 _KEY_BYTES = hpke.KEY_BYTES + hpke.OVERHEAD_BYTES
@@ -52,13 +64,14 @@ class Slot:
     """The key that signs the DHT item. Everybody who knows the topic can derive this key."""
     salt: bytes
     seed: bytes = field(repr=False)
-    """The seed of the Ed25519 key used to encrypt the records. It is derived from the topic's secret."""
+    """The seed of the HPKE key pair that encrypts the records. It is derived from the topic's secret."""
 
 
 class TrackerRecord(NamedTuple):
     """A DHT record that advertises a topic member.
 
-    The publisher's signature has been verified, but the listed peers and message hashes have not.
+    We have verified that the publisher signed the whole record. The publisher may still be lying about the
+    peers and message hashes.
     """
 
     publisher: EndpointId
@@ -69,8 +82,8 @@ class TrackerRecord(NamedTuple):
 def slot_at(topic_id: TopicId, secret: bytes | None, minute: int) -> Slot:
     """Derive the keys that sign and encrypt a topic's DHT records during ``minute`` (Unix seconds // 60).
 
-    ``secret`` is None for a topic without a secret. The mixed byte order of ``minute`` is deliberate: it
-    matches the Rust crate distributed-topic-tracker.
+    ``secret`` is None for a topic without a secret. To match the Rust crate ``distributed-topic-tracker``, we
+    hash ``minute`` as little-endian for the signing key and salt, but as big-endian for the encryption key.
     """
     little = minute.to_bytes(8, "little")
     proof = _sha512(secret or b"")
@@ -101,7 +114,7 @@ def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
     """Parse a decrypted DHT record and verify its signature. Invalid peer ids are skipped.
 
     Other applications may use a shorter body format, for which we return only the publisher. Raises
-    DecodeError("tracker_record") for a wrong topic, minute or signature.
+    DecodeError if the signature is invalid, or if the record's topic or timestamp does not match ``slot``.
     """
     if len(data) < _HEAD.size + SIGNATURE_BYTES:
         raise _bad(len(data), "too short")

@@ -17,7 +17,7 @@ Schema = dict[str, Any]
 
 @cache
 def schema(struct: type[Struct] = Config) -> Schema:
-    """Return the type annotations of a struct's fields, with a nested dict for each group."""
+    """Return a dict from field name to type annotation. A nested struct becomes a nested dict."""
     return {
         name: schema(annotation)
         if isinstance(annotation, type) and issubclass(annotation, Struct)

@@ -370,7 +370,7 @@ class LocalConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
 
 class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Controls which of this node's addresses are published, and where. Peers look them up by endpoint id."""
+    """Controls how this node publishes its addresses, so that peers can find it by its endpoint id."""
 
     dns_pkarr: Annotated[
         Literal["auto", "none", "relay", "direct", "all"],

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
 # Size of a QUIC stream's send buffer: enough for a peer's full gossip queue plus two maximum-size messages.
 MAX_STREAM_BACKLOG_BYTES = 3 << 20
-# A peer may open at least this many unidirectional streams, however low the topic limit is.
+# A peer may open two unidirectional streams per allowed topic, or this many in total, whichever is more.
 MIN_STREAMS = 128
 
 

@@ -18,7 +18,7 @@ _TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)
 
 
 def validate_config(config: Config) -> None:
-    """Raise InvalidConfig, with ``field`` and ``index``, for an invalid value."""
+    """Raise InvalidConfig if a value is invalid. The error names the field and, for a list, the item."""
     for index, text in enumerate(config.bootstrap_peers):
         try:
             parse_peer(text)

@@ -80,7 +80,7 @@ def _uses_public_pkarr(config: Config) -> bool:
 
 def _uses_public_origin(config: Config) -> bool:
     is_listed = any(f"{origin.lower().rstrip('.')}." in DnsConfig().origins for origin in config.dns.origins)
-    # Custom ``dns.servers`` receive all our DNS queries, so we contact no default public server.
+    # If the user has set ``dns.servers``, we query only those servers, not the public defaults.
     return is_listed and config.enable_dns and not config.dns.servers
 
 

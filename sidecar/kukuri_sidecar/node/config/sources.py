@@ -30,9 +30,9 @@ class ConfigSource(Struct):
     # Where each field was set, for error messages. Key: a field name such as "net.bind_v4". Value: a file
     # position or an environment variable.
     locations: dict[str, str] = {}
-    # Warnings about ignored keys, which are unknown and resemble no configuration field.
+    # Warnings about unknown keys that do not look like typos.
     ignored: list[str] = []
-    # Warnings about misspelt keys. Key: the warning text. Value: the outcome, such as "It is ignored."
+    # Maps the warning about each misspelt key to a sentence on the outcome, such as "It is ignored."
     misspelt: dict[str, str] = {}
 
     @property
@@ -41,10 +41,10 @@ class ConfigSource(Struct):
         return [f"{message} {outcome}" for message, outcome in self.misspelt.items()] + self.ignored
 
     def add_misspelt(self, message: str, field: str, value: object, *, is_negated: bool) -> None:
-        """Add a warning about a key that is a misspelling of ``field``.
+        """Add a warning that the user has misspelt a configuration key; ``field`` is the correct key.
 
-        If ``value`` disables a feature or restricts network access, also apply it. A field that is already
-        set keeps its value.
+        A typo must not expose the node. So if ``value`` disables a feature or restricts network access, we
+        set ``field`` as the user intended, unless it is already set.
         """
         from kukuri_sidecar.node.config.unknown_keys import restriction
 
@@ -54,8 +54,7 @@ class ConfigSource(Struct):
         if change and has_valid_group and field not in self.locations:
             put(self.values, field, change[field])
             self.locations[field] = message
-            # The warning must not show the user's value, which may contain a password. If we substituted a
-            # different value, the substitute is safe to show.
+            # Never show the user's own value, which may contain a password.
             used = "its value" if change[field] == value else msgspec.json.encode(change[field]).decode()
             self.misspelt[message] = f"To be safe, {field} is set to {used}."
 
@@ -84,8 +83,8 @@ def merge(sources: Mapping[str, ConfigSource]) -> Effective:
             group, _, leaf = field.rpartition(".")
             values = source.values.get(group) if group else source.values
             is_set = isinstance(values, dict) and leaf in values
-            # Find the layer that supplied the bad value. A type error names the layer at the end of its
-            # message. For other errors, pick the highest-priority layer that sets the field.
+            # Find the source of the bad value. A type error's message ends with the source's name. For other
+            # errors, pick the highest-priority source that sets the field.
             if exc.message.endswith(f"({name})") or (is_set and field in leaves()):
                 if location := source.locations.get(field):
                     message = f"{location}: {exc.message.removesuffix(f' ({name})')}"
@@ -134,7 +133,7 @@ def from_environment(environ: Mapping[str, str]) -> ConfigSource:
     source = ConfigSource()
     fields = {variable_of(field): field for field in leaves()}
     unknown = {}
-    # Two variable names may differ only in case. Sorting lets the upper-case name take precedence.
+    # If a variable is set in both upper and lower case, the upper-case name sorts first and wins.
     for variable, text in sorted(environ.items()):
         name = variable.strip().upper()
         if (field := fields.get(name)) and field not in source.locations:

@@ -12,8 +12,8 @@ from kukuri_sidecar.node.config.field_types import leaves
 # An unknown key counts as a typo of a field name if their difflib similarity reaches this value. For example,
 # "enable_dth" matches "enable_dht", but "enable_tls" does not match "enable_dns".
 _CUTOFF = 0.8
-# Recognizes wrong configuration keys that mention a feature, such as "use_dht". Key: the feature's name.
-# Value: the configuration field that really controls the feature.
+# Maps a feature to the configuration field that controls it. We use this table to guess, for example, that
+# "use_dht" means "enable_dht".
 _FEATURES = {
     "dht": "enable_dht",
     "dns": "enable_dns",
@@ -28,9 +28,10 @@ _POSITIVE_FORMS = ("enable{}", "use{}", "{}enabled")
 
 
 def probable_field(key: str) -> tuple[str, bool] | None:
-    """Return the field that a dotted key resembles, and whether the key negates it (``disable_dht``).
+    """Guess which configuration field a misspelt key means; return (field, is_negated) or None.
 
-    A key that starts with one of ``_/#$`` counts as a comment and resembles nothing.
+    For example, ``disable_dht`` gives ``("enable_dht", True)``. Keys that start with ``_``, ``/``, ``#`` or
+    ``$`` are comments and give None.
     """
     if re.search(r"(^|\.)[_/#$]", key):
         return None

@@ -48,9 +48,9 @@ class ConfigSyntaxError(ValueError):
 
 
 def parse(file: ConfigFile) -> tuple[dict[str, object], dict[str, str]]:
-    """Return the file's JSON object, and the location of each known key by dotted name.
+    """Parse a configuration file; return (JSON object, locations). Raises ConfigSyntaxError.
 
-    Raises ConfigSyntaxError.
+    ``locations`` maps each known key, such as ``net.bind_v4``, to its file position as text for the user.
     """
     try:
         text = _decode(file.data)
@@ -95,7 +95,7 @@ def _check_grammar(text: str) -> None:
 def _mistake_offset(text: str, offset: int) -> int:
     """Return the position of the mistake that caused the JSON syntax error at ``offset``.
 
-    The parser reports a trailing comma or a curly closing quote only after it has read past it.
+    If the mistake is a trailing comma or a curly closing quote, the parser fails only at a later character.
     """
     before = text[:offset].rstrip()
     if before.endswith(",") and text.startswith(("}", "]"), offset):

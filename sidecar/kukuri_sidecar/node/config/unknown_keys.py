@@ -1,8 +1,8 @@
 """Decides which misspelt configuration keys take effect.
 
-An unknown key is not an error, because a newer version may have written it. But ignoring ``"enableDht":
-false`` would connect a private node to the public DHT. So a misspelt key still applies if it disables a
-feature or restricts network access.
+We normally ignore an unknown key, because a newer version may have written it. But suppose a user writes
+``"enableDht": false`` instead of ``"enable_dht": false``. Ignoring that typo would connect a private node to
+the public DHT. So we correct a misspelt key if its value disables a feature or restricts network access.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ _OFF: dict[str, object] = {
     "rendezvous.schemes": [],
     "relay.mode": "disabled",
 }
-# These configuration fields restrict where traffic goes. If the user misspells one of their names, we still
-# apply the value. An invalid value is ignored, because these fields have no safe fallback.
+# These configuration fields restrict where traffic goes. To keep a typo from lifting the restriction, we
+# accept a valid value even if the user has misspelt the key.
 _ROUTES = ("net.bind_v4", "net.bind_v6", "net.proxy_url", "dns.servers", "local.interfaces")
 
 
@@ -43,10 +43,11 @@ def guesses(key: str, value: object) -> Iterator[tuple[str, object, str, bool]]:
 
 
 def restriction(field: str, value: object, *, is_negated: bool) -> Layer:
-    """Return the configuration change to apply when the user has misspelt the name ``field``.
+    """Return the configuration change that the user intended with a misspelt key.
 
-    The result is empty unless ``value`` disables a feature or restricts network access. ``is_negated`` means
-    that the user's spelling inverts the meaning, as in ``disable_dht`` for ``enable_dht``.
+    We honour such a key only to protect privacy, so the result is empty unless ``value`` disables a feature
+    or restricts network access. ``field`` is the correct key. ``is_negated`` is True if the user wrote its
+    opposite, such as ``disable_dht`` instead of ``enable_dht``.
     """
     default = value_of(Config(), field)
     switch = BOOLEANS.get(str(value).strip().lower())

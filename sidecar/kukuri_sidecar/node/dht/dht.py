@@ -225,7 +225,7 @@ class Dht:
         return bool(self._hosts) or any(saved.nodes for saved in self._saved.values())
 
     def saved(self) -> dict[bool, SavedNode]:
-        """Return our node id and known nodes for a restart, for IPv4 (key False) and IPv6 (key True)."""
+        """Return the DHT state to persist: our node id and known nodes. The dict is keyed by ``is_ipv6``."""
         if not self._cores:
             return dict(self._saved)
         now = anyio.current_time()
@@ -240,7 +240,7 @@ class Dht:
 
     @property
     def public_addresses(self) -> tuple[SocketAddr, ...]:
-        """Our public addresses as DHT nodes see them. An address is omitted if they see different ports."""
+        """Our public addresses, as reported by DHT nodes. Omits an IP if the reports disagree on the port."""
         return tuple(SocketAddr(host, port) for host, port in self._public.values() if port is not None)
 
     @property

@@ -1,8 +1,8 @@
 """Diagnostic checks: pure functions that turn probe results into verdicts.
 
-A check is skipped if another check already explains its failure. For example, no peer can answer when UDP is
-blocked. For privacy, verdicts contain no addresses, ids or paths. The exception is ``topic.same_id``, which
-lists topic ids so that users can compare them.
+We skip a check that would only repeat a known problem. For example, if UDP is blocked, we do not also report
+unreachable peers. For privacy, verdicts contain no addresses, ids or paths. The exception is
+``topic.same_id``, which lists topic ids so that users can compare them.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ Status = Literal["ok", "warn", "fail", "skipped"]
 # Tolerated clock skew between us and a server. The limit must be below 90 s, the age at which signed gossip
 # messages expire. It must also be well above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
-# Tolerated clock skew between peers. A peer rejects signed messages dated further than this in the future.
+# Tolerated clock skew. A peer rejects our signed messages if our clock is ahead by more than this.
 MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
 # Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
@@ -169,7 +169,7 @@ def identity_unique(found: Found) -> CheckVerdict:
 
 
 def profile(found: Found) -> CheckVerdict:
-    """Check that the profile can be written."""
+    """Check that the node's data folder is writable and has enough free space."""
     if found.disk is None:
         return _skipped("nothing is to be kept")
     if found.disk.error:
@@ -252,7 +252,8 @@ def bootstrap_each(found: Found) -> CheckVerdict:
     return CheckVerdict("warn" if reached else "fail", f"{evidence}; {kinds}", advice)
 
 
-# Key: a dial error kind. Value: the id of the advice to show. Earlier, more specific errors take priority.
+# Maps a dial error kind to the id of the advice to show. The first matching entry wins, so specific errors
+# are listed first.
 _PEER_ADVICE = {
     IdentityMismatch.kind: "peer_wrong_identity",
     Refused.kind: "peer_refused",
@@ -414,7 +415,7 @@ def ipv6(found: Found) -> CheckVerdict:
 
 
 def udp_inbound(found: Found) -> CheckVerdict:
-    """Check whether unsolicited UDP reaches us, as inbound connections or DHT queries."""
+    """Check whether unsolicited UDP reaches us. Any inbound connection or DHT query proves that it does."""
     now = found.now
     if now.inbound:
         return CheckVerdict("ok", f"{_count(now.inbound, 'peer')} dialled us")

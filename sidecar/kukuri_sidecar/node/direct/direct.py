@@ -67,7 +67,7 @@ class DirectMessages(Service):
             self._messenger.configure(config)
 
     def fill(self) -> Fill:
-        """Return the usage of the limits on received messages, as limit name -> (used, maximum)."""
+        """Report how full the inboxes for direct messages are, as {limit name: (used, maximum)}."""
         inboxes = self._messenger.receiver.inboxes if self._messenger else None
         return {
             "direct_messages": (inboxes.queued if inboxes else 0, MAX_QUEUED),

@@ -67,7 +67,7 @@ class PendingMessage:
         self._end(OutcomeUnknown(text, message_id=self.message_id, reason=reason))
 
     def expire(self, _now: float) -> None:
-        """Fail the send, because the peer did not confirm delivery before the timeout."""
+        """Fail the send because its timeout has expired."""
         self.fail(NotDelivered("the message could not be sent in time: try again later", reason="timeout"))
 
     def _end(self, error: SidecarError | None) -> None:

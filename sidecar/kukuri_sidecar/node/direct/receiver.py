@@ -43,7 +43,7 @@ class DirectReceiver:
             self._deliver_next(link.peer, inbox)
 
     def send_receipt(self, link: GossipLink, number: int, status: DirectStatus) -> None:
-        """Tell the peer whether its message was delivered. Peers that skipped the handshake get no reply."""
+        """Tell the peer whether its message was delivered. Does nothing if we have no inbox for the peer."""
         if link.peer in self.inboxes.active:
             write(link, DirectReceipt(number, status, max_payload_bytes(self._context.config)))
 

@@ -22,8 +22,8 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
 
-# We resend the handshake request (greeting) at this interval. If the peer does not respond, its QUIC ACKs
-# still tell us that it is alive.
+# Before sending direct messages, we send the peer a greeting and repeat it at this interval until the peer
+# replies. A live peer that ignores greetings still ACKs the QUIC packets, unlike a dead peer.
 GREET_AGAIN_S = 1.0
 # If a live peer ignores this many handshake requests, we assume that it does not support direct messages. We
 # try several times, because the peer may take up to 1 s to admit our connection.
@@ -54,7 +54,7 @@ class DirectSender:
         self._peer = peer
         self._timers = owner.context.timer_queue
         # The messages that await the peer's confirmation, oldest first. Each value is the message's sequence
-        # number on the current connection, or None if the message has yet to be sent there.
+        # number, or None if we have not yet sent the message on the current connection.
         self._pending: dict[PendingMessage, int | None] = {}
         self._number = owner.context.rng.getrandbits(62)
         self._link: GossipLink | None = None
@@ -76,8 +76,8 @@ class DirectSender:
     def welcomed(self, welcome: DirectWelcome) -> None:
         """Handle the peer's handshake response, and start sending the queued messages.
 
-        The peer may have forgotten the ids of messages that we sent earlier. Resending such a message could
-        deliver it twice, so the send fails instead.
+        The peer detects duplicates by remembering recent message ids. If it may have forgotten the id of an
+        unconfirmed message, we fail that message rather than risk delivering it twice.
         """
         if self._is_welcome or welcome.number != self._number:
             return

@@ -136,8 +136,8 @@ class DhtRecords:
         # that we just wrote.
         is_hidden = self._last_us > item.seq
         if is_hidden or (not is_stored and any(write.conflicts or write.not_most_recent for write in writes)):
-            # DHT nodes hold a conflicting record. Drop our cached packet, so that the next attempt signs a
-            # new packet with a higher sequence number.
+            # DHT nodes hold a conflicting record. Drop our cached record, so that the next attempt signs a
+            # new one with a higher sequence number.
             self._record = None
         return sum(write.stored for write in writes), is_stored and not is_hidden
 

@@ -84,8 +84,8 @@ class _Running(Struct, eq=False):
     provider: DiscoveryProvider
     publisher: RecordPublisher | None
     unwanted: anyio.Event = field(default_factory=anyio.Event)
-    # True if a new discovery source with the same name replaces this one. We then leave our address record
-    # published.
+    # A discovery source normally withdraws our address record when it stops. This flag prevents the
+    # withdrawal when a new source with the same name takes over.
     has_successor: bool = False
 
 

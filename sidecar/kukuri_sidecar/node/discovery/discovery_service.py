@@ -32,7 +32,7 @@ class _OwnEndpoint(Protocol):
 
 
 class DiscoveryService(Discovery, Service):
-    """Runs address discovery and keeps it in sync with the configuration and the custom backends."""
+    """Runs address discovery. Updates its sources when the configuration or registered providers change."""
 
     def __init__(
         self,

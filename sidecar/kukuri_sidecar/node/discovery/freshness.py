@@ -8,12 +8,12 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_REMEMBERED = 1_000
-# We accept an address record dated more than this far in the future, but we do not remember its timestamp.
-# Otherwise correctly dated records would look stale.
+# We do not remember an address record's timestamp if it is more than this far ahead of our clock. Such a
+# timestamp would make correctly dated records look stale. The record itself is still accepted.
 MAX_AHEAD_US = 600_000_000
-# An address record may lag this far behind the newest record from another source. Some lag is normal:
-# endpoints update pkarr relays every five minutes, but the DHT only hourly. DHT nodes keep a record for two
-# hours.
+# We reject an address record that is this much older than the endpoint's newest record from another source.
+# Some lag is normal: endpoints update pkarr relays every five minutes, but the DHT only hourly. We allow two
+# hours because DHT nodes keep a record that long.
 MAX_LAG_US = 7_200_000_000
 
 
@@ -29,18 +29,21 @@ class Freshness:
         self._newest: dict[EndpointId, dict[str, int]] = {}
 
     def restore(self, known: Iterable[tuple[EndpointId, int]]) -> None:
-        """Load the previous run's timestamps. ``known`` must list the least recently seen endpoint first."""
+        """Load the saved timestamp of each endpoint's newest address record.
+
+        ``known`` must list the least recently seen endpoint first.
+        """
         for endpoint_id, timestamp_us in known:
             self.admit(endpoint_id, timestamp_us, "")
 
     def admit(self, endpoint_id: EndpointId, timestamp_us: int, source: str) -> bool:
         """Return whether to accept an address record, and remember its timestamp.
 
-        A record is rejected if the same source has already returned a newer one. It is also rejected if it
-        lags more than ``MAX_LAG_US`` behind any other source.
+        We reject a record if the same source has already returned a newer one. We also reject a record that
+        is more than ``MAX_LAG_US`` older than the newest record from any source.
 
-        A record dated in the future is accepted, because our own clock may be wrong. This is safe because the
-        handshake authenticates the peer.
+        We accept a record dated in the future, because our own clock may be wrong. If its addresses are
+        stale, the dial merely fails, because the handshake authenticates the peer.
         """
         if self.is_future(timestamp_us):
             return True

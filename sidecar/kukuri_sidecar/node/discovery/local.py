@@ -181,7 +181,8 @@ class LocalNetwork:
     def network_changed(self) -> None:
         """Switch to the current network interfaces, announce our record on them and query for endpoints."""
         self._multicast.follow(self._wanted_links())
-        # Do not announce addresses that we have lost; ``publish`` will soon be called with the new addresses.
+        # Skip the announcement if our record lists an address that this machine no longer has. ``publish``
+        # will soon be called with the new addresses.
         if set(self._data.addresses) <= set(self._own_addresses()):
             self._say()
         self._feed(Look())

@@ -37,7 +37,7 @@ KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a published record after one we
 # Pause this long after an HTTP 429 without a usable Retry-After. This matches iroh-dns-server's rate limit on
 # writes.
 PAUSE_S = 4.0
-MAX_PAUSE_S = 3_600.0  # Retry-After is capped, so that a relay cannot make us pause for more than an hour.
+MAX_PAUSE_S = 3_600.0  # Upper limit on the Retry-After delay that we accept from a pkarr relay.
 # A PUT is normally verified with a GET. After a successful verification, the GET is skipped for this long to
 # save requests.
 VERIFIED_S = 60.0
@@ -134,10 +134,10 @@ class PkarrRecords:
         return len(self._relays) - len(failures)
 
     async def _store(self, relay: _Relay, data: EndpointData, now_us: int) -> None:
-        """Store our record at one relay. Raises Refused if the relay keeps a different version.
+        """Store our address record at one pkarr relay. Raises Refused if the relay does not store it.
 
-        The relay may hold a record that we signed while our clock was ahead. In that case we retry once, with
-        a timestamp just after that record's.
+        The relay may already hold a record with a later timestamp, signed while our clock was ahead. In that
+        case we retry once with an even later timestamp.
         """
         for _ in range(2):
             relay.newest_us = min(max(now_us, relay.newest_us + 1), MAX_SEQ)

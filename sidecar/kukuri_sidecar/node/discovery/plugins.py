@@ -128,8 +128,8 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        # A request has started, so the plugin is not hung. Reset the backlog counter to zero. Decrementing
-        # would be wrong, because the counter includes timed-out requests that will never start.
+        # ``_backlog`` counts requests that the plugin has not started, to detect a hung plugin. Reset it
+        # instead of decrementing, because it includes timed-out requests that will never start.
         self._backlog = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:

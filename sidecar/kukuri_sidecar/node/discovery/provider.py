@@ -51,7 +51,7 @@ class Disclosure(Struct, frozen=True):
     kept_s: float | None = None
     """Seconds for which our address record stays stored after we last published it, or None if unknown."""
     said: EndpointData | None = None
-    """The addresses and relays that we actually published. None means the data passed to ``publish``."""
+    """The addresses and relays that the provider published, or None if it published our data unchanged."""
 
 
 class DiscoveryProvider(Protocol):
@@ -84,8 +84,8 @@ class Sink(Protocol):
     async def publish(self, data: EndpointData) -> int:
         """Publish our address record once and return the number of stored copies. Raises SidecarError.
 
-        Empty ``data`` withdraws our record. The caller withdraws only after an earlier attempt to publish.
-        ``publisher.RecordPublisher`` decides when to publish again.
+        Empty ``data`` withdraws our record. Implementations can assume that the first call is not a
+        withdrawal. ``publisher.RecordPublisher`` decides when to publish again.
         """
 
 
@@ -93,7 +93,7 @@ class Sink(Protocol):
 class Disclosing(Protocol):
     """A discovery provider that describes what it reveals about us, for the privacy report.
 
-    We assume that all other providers reveal our IP address and our lookups.
+    If a provider has no ``disclosure`` method, we assume that it reveals our IP address and our lookups.
     """
 
     def disclosure(self) -> Disclosure:
@@ -105,7 +105,7 @@ class RunnableProvider(Protocol):
     """A discovery provider that has its own sockets or background tasks."""
 
     async def run(self) -> None:
-        """Run the discovery provider's background work until cancelled. Failures are retried with backoff.
+        """Run background work until cancelled. If this method fails, the caller restarts it with backoff.
 
         ``resolve`` and ``publish`` may be called before ``run``. After a configuration change, a replacement
         provider may start before this provider has stopped.
@@ -162,7 +162,10 @@ def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> 
 
 
 def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple[str, ...]:
-    """Filter an untrusted peer's relay URLs: drop localhost and private IPs outside our own networks."""
+    """Return the relay URLs from an untrusted peer that we may connect to.
+
+    The name ``localhost`` is always rejected. A private IP is accepted only if it is in one of our subnets.
+    """
     ours = {_network(address.host) for address in own}
 
     def is_good(url: str) -> bool:
@@ -173,7 +176,7 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
         try:
             return _is_public(host) or _network(host) in ours
         except ValueError:
-            # The host is a name, not an IP address. Every name except localhost is allowed.
+            # The host is a name, not an IP address.
             return host != "localhost"
 
     return tuple(filter(is_good, relay_urls))

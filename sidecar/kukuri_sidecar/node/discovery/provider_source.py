@@ -29,7 +29,7 @@ class ProviderSource:
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
         """``keepers`` names the custom discovery providers to which we publish our addresses.
 
-        The names are passed in because ``Discovery`` recreates this object only when its arguments change.
+        When that list changes, ``Discovery`` creates a new instance, which publishes our addresses again.
         """
         self._registry = registry
         self._own_id = own_id

@@ -107,7 +107,7 @@ class RecordPublisher:
         self._published = EndpointData()
         # True if the destination may still store our record. Only then is there anything to withdraw.
         self._may_be_stored = False
-        # The last record that we actually sent, as (contents, send time in Unix ms).
+        # The last address record that left this process, as (contents, send time in Unix ms).
         self._sent: tuple[EndpointData, int] | None = None
         self._failures = 0
         self._due = inf
@@ -163,7 +163,7 @@ class RecordPublisher:
         self.changed()
 
     def forgotten(self) -> None:
-        """Republish our address record, because the destination was replaced or has lost the record."""
+        """Republish our address record, because the discovery service no longer has it."""
         self._published, self._may_be_stored = EndpointData(), False
         self.changed()
 
@@ -206,7 +206,7 @@ class RecordPublisher:
             self._failures += 1
             most_s = min(RETRY_MAX_S, self._publishing.interval_s)
             pause = backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=most_s)
-        # Keep an earlier due time if another publication was requested while this one ran.
+        # ``min`` avoids postponing a publication that was requested while this one ran.
         self._due = min(self._due, now + pause)
         next_at_ms = self._instants.at_ms(self._due, now) if self._due < inf else None
         publication = Publication(self.name, not error, stored, error, next_at_ms)

@@ -28,8 +28,7 @@ from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.keys import SecretKey
 
-# We republish our mDNS record hourly, just to send the application a status event. Peers do not depend on
-# this, because they can query for the record at any time.
+# Republishing our mDNS record once an hour is enough, because peers can query for it at any time.
 LOCAL_INTERVAL_S = 3600.0
 # We republish our addresses to custom discovery providers at this interval, in case they expire old records.
 PROVIDER_INTERVAL_S = 3600.0
@@ -55,7 +54,7 @@ class SourceContext(Struct, frozen=True):
 def wanted_sources(config: Config, node: SourceContext) -> list[Source]:
     """Return the discovery sources that ``config`` enables.
 
-    Equal configurations give equal factories and arguments, so the caller can tell which sources changed.
+    Compare the results of two calls with ``Source.is_made_like`` to see which sources have changed.
     """
     return [source for row in _ROWS for source in row(config, node)]
 

@@ -43,10 +43,11 @@ class HistoryDatabase:
                 return {}
             with self._transaction() as database:
                 check_pages(database)
-                # An unfinished cursor would keep the file open, and Windows cannot rename an open file.
+                # Use ``fetchall`` so that no cursor keeps the file open after an error. We rename a damaged
+                # file, and Windows cannot rename open files.
                 rows = dict(map(_checked, database.execute(_SELECT).fetchall()))
         except (sqlite3.Error, OSError, StorageError, ValueError) as exc:
-            # sqlite3 raises ValueError if a damaged file contains a name that is not valid UTF-8.
+            # sqlite3 raises ValueError if the damaged file's schema contains invalid UTF-8.
             rows = self._salvage()
             self._set_aside(exc, rows)
             self.save(rows)

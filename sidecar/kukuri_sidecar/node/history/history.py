@@ -31,7 +31,10 @@ RETRY_S = 5.0  # A failed write is tried again after this long.
 
 
 class History(Service):
-    """Stores the past messages of topics. Stop this service after ``Topics`` to save the last messages."""
+    """Stores the past messages of topics.
+
+    This service must stop after the ``Topics`` service; otherwise the last messages are not saved.
+    """
 
     def __init__(
         self,
@@ -64,7 +67,7 @@ class History(Service):
         self._inherited = {topic_id: one.archive for topic_id, one in predecessor._open.items()}
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Load the histories of the topics saved by the previous run, then save changes until cancelled."""
+        """Load each topic's stored messages from disk, then keep saving changes until cancelled."""
         for topic in self._remembered:
             if topic.history and topic.mode is Mode.SIGNED:
                 self._attach(topic.id, *await anyio.to_thread.run_sync(self._load, topic.id, topic.history))
@@ -86,8 +89,7 @@ class History(Service):
     async def join(self, request: JoinRequest, limits: HistoryLimits | None) -> Joined:
         """Join a topic. If ``limits`` is given, also store the topic's messages within these limits.
 
-        Only signed messages can be stored, so ModeMismatch is raised if such a topic's mode is not
-        ``signed``.
+        Raises ModeMismatch if the topic stores messages but its mode is not ``signed``.
         """
         topic_id = request.topic_id
         if limits or topic_id in self._open:
@@ -120,7 +122,7 @@ class History(Service):
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and is_signed:
             async with self._lock:
-                # The pattern also matches the journal and the backups of damaged files.
+                # The wildcard also matches SQLite's journal file and any backups of the database.
                 await anyio.to_thread.run_sync(self._profile.remove, f"{_file_name(topic_id)}*")
         return state
 
@@ -134,7 +136,7 @@ class History(Service):
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Schedule a request for past messages, because the peer has announced that it stores them."""
+        """Handle a peer's announcement that it stores the topic's past messages."""
         if history := self._open.get(topic_id):
             history.receive(peer, None)
 

@@ -1,4 +1,7 @@
-"""Queues received history frames, so that a burst of signature checks cannot block the event loop."""
+"""Queues the frames in which peers request and send a topic's past messages.
+
+We process one frame per event loop iteration, so that a burst of signature checks cannot block the loop.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Each peer's queue holds at most this many frames, which an honest peer takes ten seconds to send.
+# Capacity of each peer's queue, in frames. This is enough for ten seconds of traffic from an honest peer.
 MAX_INBOX_FRAMES = 1_024
 MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,000 messages of 400 bytes.
 PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.

@@ -80,9 +80,10 @@ class TopicHistory:
         self._wake()
 
     def receive(self, peer: EndpointId, message: HistoryRequest | HistoryPage | None) -> None:
-        """Handle a neighbour's history message. Raises DecodeError for an invalid page.
+        """Handle a neighbour's request for past messages, or one page of its response to our request.
 
-        ``message`` is None if the neighbour only announces that it has history.
+        ``message`` is None if the neighbour only announces that it stores past messages. Raises DecodeError
+        if the response is invalid.
         """
         if not self._topics.knows(self._topic_id, peer):
             return

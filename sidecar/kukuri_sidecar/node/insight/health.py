@@ -19,8 +19,8 @@ from kukuri_sidecar.proto.tally import Tally
 # A worse health state is reported only after it has lasted this long. That is long enough to ignore a single
 # lost packet, and short enough for users to learn of real failures promptly.
 SETTLE_S = 5.0
-# A component may stay "starting" this long. A public DHT lookup takes 2 to 8 s and a dial up to 10 s, and
-# each may need a retry.
+# A component has this long to start working before we report it as unhealthy. A public DHT lookup takes 2 to
+# 8 s and a dial up to 10 s, and each may need a retry.
 GRACE_S = 30.0
 MIN_GOOD_NODES = 8  # The DHT is degraded if its routing table has fewer good nodes (BEP 5) than this.
 DHT_ANSWER_S = 900.0  # The DHT counts as failed if no node has responded for this long.
@@ -105,8 +105,9 @@ class _Times(Struct):
     sent: float = -inf
     # When we sent the oldest unanswered datagram. Receiving any datagram resets this to None.
     unanswered: float | None = None
-    unanswered_from: int = 0  # The value of `datagrams_sent` before the first unanswered datagram.
-    # Total number of datagrams that the OS had refused to send, as of the last successful send.
+    # Subtract this baseline from ``datagrams_sent`` to get the number of unanswered datagrams.
+    unanswered_from: int = 0
+    # Subtract this baseline from ``datagrams_refused`` to get the number of consecutive failed sends.
     refused_from: int = 0
     lagged: float = -inf
     limited: float = -inf

@@ -92,7 +92,8 @@ class NodeView(Protocol):
 class Insight(Service):
     """Computes the node's metrics and health from the counters of all services.
 
-    The JSON-RPC server sets the attribute ``host`` to a function that returns the server's own statistics.
+    ``host()`` returns statistics on the connection to the host application. The JSON-RPC server sets this
+    callback.
     """
 
     def __init__(self, services: NodeView) -> None:

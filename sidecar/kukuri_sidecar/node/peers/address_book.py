@@ -18,11 +18,11 @@ MAX_PEERS = 1024  # The address book holds this many peers, which is also how ma
 # Each address source (DHT, gossip, ...) may supply this many addresses per peer, so a lying source cannot
 # crowd out the others.
 MAX_ADDRESSES_PER_ORIGIN = 8
-MAX_ORIGINS = 10  # We store at most this many address sources per peer. ``peer.list`` cannot report more.
+MAX_ORIGINS = 10  # Maximum number of address sources (DHT, gossip, ...) stored per peer.
 # Each address source (DHT, gossip, ...) may supply this many relays per peer, so a lying source cannot crowd
 # out the others.
 MAX_RELAYS_PER_ORIGIN = 2
-# These address sources stand for input from the application. Peers with such an address are evicted last.
+# Addresses from these sources were supplied by the application. A peer that has one is evicted last.
 HOST_ORIGINS = ("bootstrap", "ticket")
 # Soft limit on untrusted peers, which we know only from third parties or inbound connections. Above this
 # limit, a full address book evicts untrusted peers first.
@@ -110,7 +110,7 @@ class AddressBook:
         ]
 
     def hosts(self, endpoint_id: EndpointId) -> tuple[HostPort, ...]:
-        """Return the peer's addresses without duplicates. The last working address comes first."""
+        """Return the peer's addresses without duplicates, starting with the one that worked most recently."""
         entry = self._entries.get(endpoint_id)
         if entry is None:
             return ()
@@ -187,7 +187,7 @@ class AddressBook:
 def _is_dialable(host: HostPort) -> bool:
     """Return whether ``host`` is a host name or a usable unicast address.
 
-    Private addresses are accepted here. Other code checks that they belong to one of our networks.
+    Private addresses are accepted here. Other code checks that they are in one of this machine's subnets.
     """
     if not host.port:
         return False

@@ -1,7 +1,7 @@
 """Admission control for inbound connections from unknown peers.
 
-A nearly full pool can require a proof of work, and the application can veto a peer. Both checks are off by
-default, because plain iroh nodes provide no proof of work.
+There are two checks, both off by default. First, the application can veto a peer. Second, we can require a
+proof of work when we are near the connection limit. Standard iroh nodes provide no such proof.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class PeerAdmission:
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:
         """Return the event handler for an unknown peer's inbound connection, or None to refuse it.
 
-        While the host application decides, a ``Visitor`` buffers the events. ``enter`` is called once the
-        peer is admitted.
+        While the application decides whether to admit the peer, the handler buffers the connection's events.
+        ``enter`` is called once the peer is admitted.
         """
         if self._bits and self._taken() >= self._crowded and proof_bits(connection.peer) < self._bits:
             return None
@@ -100,7 +100,7 @@ class Visitor:
             self._kept.append(event)
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
-        """Buffer the data. We grant no new flow control credit meanwhile, so the buffer stays bounded."""
+        """Buffer the data until the peer is admitted. QUIC flow control bounds the buffer's size."""
         self._keep(lambda user: user.stream_data(connection, stream_id, data, end))
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:

@@ -1,8 +1,8 @@
-"""Dials back a plain iroh node that reached us through a relay.
+"""Dials back a peer that reached us through a relay and runs the Rust implementation of iroh.
 
-An iroh node needs QUIC multipath to move from a relay to a direct path. We do not support multipath, so we
-open a second connection to the node. As the QUIC client, we can migrate this connection to a direct path (see
-``hole_puncher``). The node switches over because it always sends on its newest connection.
+Rust iroh needs QUIC multipath to move from a relay to a direct path. We do not support multipath, so we open
+a second connection to the peer. As the QUIC client, we can migrate this connection to a direct path (see
+``hole_puncher``). The peer switches over because it always sends on its newest connection.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
-# Wait this long before dialling back, so that the peer's gossip layer registers the original connection
-# first.
+# Delay before we dial back a peer that has connected to us. The peer sends on whichever connection it
+# registered last, so our new connection must not overtake the inbound one.
 FIRST_PAUSE_S = 0.25
 LONGEST_PAUSE_S = 300.0  # The delay between dial-back attempts doubles up to this limit.
 

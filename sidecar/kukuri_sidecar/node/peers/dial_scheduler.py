@@ -29,13 +29,15 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
-# Give a running dial this long before dialling the peer again: three round trips on a bad network.
+# If a dial to the peer is in progress, ``reach()`` waits this long for the result before it starts its own
+# dial. The value covers three round trips on a bad network.
 HEALTHY_DIAL_S = 1.0
 # Timeout for dialling an address whose peer id is unknown. It is short because such addresses come from the
 # public DHT, where most are stale.
 MEET_TIMEOUT_S = 3.0
-# Safety margin added to the delay before we redial a connected peer. The peer may have finished the previous
-# handshake one or two round trips later than we did.
+# When we dial a peer to replace an inbound connection, we first wait until that connection is SIMULTANEOUS_S
+# old. Otherwise the peer would see simultaneous dials and might keep using the old connection. We wait this
+# much longer because the peer may have finished the handshake one or two round trips after us.
 REPLACE_MARGIN_S = 0.5
 
 
@@ -43,7 +45,7 @@ class DialScheduler:
     """Runs all outbound dials.
 
     ``established(connection, source)`` is called for each new connection. ``source`` says where we learned
-    the address. None means that the address is already in the address book.
+    the address, or is None if the address is already in the address book.
     """
 
     def __init__(
@@ -135,9 +137,9 @@ class DialScheduler:
     def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Handle an inbound connection: wake the tasks that wait for our own dial to the same peer.
 
-        If both sides dial at once, the dial from the lower endpoint id wins (see ``topics.links``). We cancel
-        our losing dial only if the peer has not responded to it yet. After responding, a Rust iroh node may
-        already be using that connection. Closing it would make the node drop us as a gossip neighbour.
+        If both sides dial at once, the dial from the lower endpoint id wins (see ``topics.links``). If our
+        dial loses, we cancel it, unless the peer has already answered our handshake. A Rust iroh peer may be
+        using our connection by then, and would react to a close by dropping us as a gossip neighbour.
         """
         if peer.dial is None:
             return

@@ -22,32 +22,35 @@ RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # At most a fifth of the pool's slots are reserved, which matters in small pools.
 # A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
 GRACE_S = 30.0
-CROWDED_S = 10.0  # While the pool is full, we evict one unused peer at this interval.
+# While the connection pool is full, we evict one peer per interval, but only peers that no topic uses.
+CROWDED_S = 10.0
 
 
 class EvictionCandidate(Struct, frozen=True):
     """A connected peer that is considered for eviction.
 
-    ``is_chosen`` protects the peer. It is True if we dialled the peer, or if the application requested or
-    pinned the peer.
+    ``is_chosen`` protects the peer from eviction. It is True if we dialled the peer, or if the application
+    pinned the peer or asked us to connect to it.
     """
 
     endpoint_id: EndpointId
     is_chosen: bool
     topics: int
     since: float
-    weight: int = 0  # The application sets this bias; peers with a lower weight are evicted first.
+    weight: int = 0  # Set by the application. Peers with a lower weight are evicted first.
     score: float = 0.0  # This is our own rating of the peer's behaviour.
 
 
 def choose_eviction(
     guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool
 ) -> EndpointId | None:
-    """Return the peer to evict, or None if all are protected. Peers with ``is_chosen`` are never evicted.
+    """Return the peer to evict, or None if all are protected.
 
-    Normally, a peer is evictable only if no topic uses it and it has been connected for ``GRACE_S``.
-    ``for_us`` means that we need room for an outbound dial. Such a dial ignores both conditions until the
-    slots reserved for chosen peers are full. This keeps a burst of inbound peers from blocking our dials.
+    We never evict a chosen peer: one that we dialled or that the application wants connected. Any other peer
+    is protected while a topic uses it, and for ``GRACE_S`` after it connects.
+
+    A few slots are reserved for chosen peers, so that inbound peers cannot block our dials. Set ``for_us`` to
+    make room for a dial. If chosen peers hold fewer slots than reserved, any other peer may then be evicted.
 
     The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
     lowest score, then the newest connection.

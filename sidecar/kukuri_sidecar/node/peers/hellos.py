@@ -1,7 +1,7 @@
-"""The hello protocol, which asks connected sidecars for their clock time and a random process id.
+"""The hello protocol, which asks each peer for its clock time and a random id that identifies its process.
 
-The responses reveal clock skew, and two processes that share one endpoint id. We send requests on new
-connections and on demand, never periodically. Plain iroh nodes get no requests. Turning off
+The time reveals clock skew. The random id reveals whether two processes share one endpoint id. We send
+requests on new connections and on demand, never periodically. Rust iroh nodes get no requests. Turning off
 ``gossip.announce_capabilities`` disables the protocol.
 """
 
@@ -78,7 +78,7 @@ class _HelloExchange(Struct, eq=False):
 
 
 class Hellos:
-    """Tracks the clocks of connected sidecars and detects processes that share an endpoint id."""
+    """Tracks the clocks of connected peers and detects processes that share an endpoint id."""
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
@@ -89,7 +89,10 @@ class Hellos:
         self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
 
     def established(self, connection: Connection) -> None:
-        """Request the peer's process id on each connection, to detect processes sharing an endpoint id."""
+        """Request the peer's random instance id on each of its connections.
+
+        Different answers reveal that two processes share the peer's endpoint id.
+        """
         if not connection.is_iroh:
             exchanges = self._exchanges.setdefault(connection.peer, {})
             exchanges[connection] = _HelloExchange(connection, anyio.current_time())
@@ -131,14 +134,14 @@ class Hellos:
                 self._ask(one)
 
     def refresh_all(self) -> None:
-        """Ask every connected sidecar for its current time."""
+        """Request the current time again from every peer that has reported its time before."""
         for peer in self._exchanges:
             self.refresh(peer)
 
     def is_waiting(self, patience_s: float) -> bool:
-        """Return whether we are still waiting for a peer's clock time or for its duplicate id check.
+        """Return whether a request that we sent in the last ``patience_s`` still awaits its final response.
 
-        Requests older than ``patience_s`` are ignored.
+        A response is not final if the peer is still checking whether another process uses our endpoint id.
         """
         since = anyio.current_time() - patience_s
         return any(
@@ -213,8 +216,8 @@ class Hellos:
                 if not one.is_copy:
                     one.is_copy = True
                     self._report(peer, None)
-                    # Warn the remote process that its endpoint id is in use twice. We put the warning in a
-                    # new request, because responses are not retransmitted.
+                    # Warn the peer that another process uses its endpoint id. QUIC datagrams can be lost, so
+                    # the warning goes in a hello request, which we retry if it gets no response.
                     self._ask(one)
 
     def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:

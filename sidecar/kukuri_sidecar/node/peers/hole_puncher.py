@@ -1,6 +1,6 @@
 """NAT hole punching. Two peers swap addresses over a relay, then ping each other simultaneously.
 
-Sidecars send their addresses in QUIC datagrams (``proto.quic.punching``). Plain iroh nodes use dedicated QUIC
+Our implementation sends addresses in QUIC datagrams (``proto.quic.punching``). Rust iroh uses dedicated QUIC
 frames (``proto.quic.migration``). The QUIC client initiates, because only the client can migrate the
 connection (RFC 9000 section 9).
 
@@ -26,8 +26,8 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Hole punching requests carry an attempt number. This reserved value marks a request that belongs to no
-# attempt, such as a query for our public address.
+# Hole punching attempts are numbered from 1. A message with number 0 instead asks the peer to start an
+# attempt or to report our public address.
 NUDGE = 0
 # To learn our public address, we query up to this many peers at once and keep up to this many responses.
 MAX_MIRRORS = 3
@@ -68,7 +68,7 @@ class HolePuncher:
                 connection.probe(self._allowed(connection.announced, now), own=self._ours())
 
     def announced(self, connection: Connection) -> None:
-        """Restart hole punching, because a plain iroh node has advertised a new address."""
+        """Restart hole punching, because the peer has advertised a new address in an iroh QUIC frame."""
         punching = self._punchings.get(connection)
         if punching and punching.may_be_asked(anyio.current_time()):
             self.begin(connection)
@@ -159,7 +159,7 @@ class HolePuncher:
     def _request_observed_address(self) -> None:
         """If our public address is unknown, request it from peers that have a public IP.
 
-        Only sidecars reply; plain iroh nodes ignore the request.
+        The request is our own protocol extension, so Rust iroh nodes ignore it.
         """
         if self._seen or any(map(_is_global, self.own_addresses())):
             return

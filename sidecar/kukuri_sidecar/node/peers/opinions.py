@@ -10,10 +10,10 @@ from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_BLOCKED = 1024  # Matches the gossip layer's limit on blocked peers, ``GossipConfig.max_blocked``.
-# The application may pin this many peers to protect them from eviction. The limit equals
-# ``GossipConfig.max_pinned`` and exceeds the default pool size.
+# The application may pin this many peers to protect them from eviction. The limit matches the gossip layer's
+# ``GossipCoreConfig.max_pinned``.
 MAX_PINNED = 64
-MAX_OPINIONS = 2048  # At most this many peers in total can be blocked, pinned or weighted.
+MAX_OPINIONS = 2048  # The application can store settings (an ``Opinion``) for at most this many peers.
 
 
 class Opinion(Struct, frozen=True):

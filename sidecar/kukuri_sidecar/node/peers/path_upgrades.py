@@ -1,4 +1,4 @@
-"""Migrates open connections to the preferred path. That is a direct path, unless relays are preferred."""
+"""Migrates open connections to a direct path, or to a relay if the configuration prefers relays."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 # Minimum and maximum backoff between attempts to find a better path to a peer.
 LOOK_S, LOOK_MOST_S = 2.5, 30.0
-# A connection must be this old before we dial a replacement. Otherwise the two would count as simultaneous
-# dials. The extra 0.5 s is needed because the two sides finish the handshake at different times.
+# A connection must be this old before we dial a replacement. Otherwise the tie-break for simultaneous dials
+# might pick the old connection. We add 0.5 s because the two sides finish the handshake at different times.
 REPLACE_AFTER_S = SIMULTANEOUS_S + 0.5
 REPLACE_MOST_S = 300.0  # Maximum backoff between direct dials to a peer that reached us through a relay.
 # If a peer is silent for this long, it has missed a keep-alive and we try other paths.
@@ -84,8 +84,9 @@ class PathUpgrades:
             await anyio.sleep(LOOK_S)
 
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
-        """Probe the other path type (relay or direct) if the current path is silent or not preferred.
+        """Try to move the peer's connection from a relay to a direct path, or the reverse.
 
+        We try if the peer has stopped responding, or if ``relay.mode`` prefers the other kind of path.
         Attempts back off while the current path still works; ``at_once`` resets the backoff.
         """
         mode, connection, now = self._config.relay.mode, peer.connections[-1], anyio.current_time()
@@ -118,7 +119,8 @@ class PathUpgrades:
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
         """Dial a peer directly if it reached us through a relay and does not take part in hole punching.
 
-        The dial is delayed so that neither side treats it as a simultaneous dial (``node.topics.links``).
+        We wait until the relayed connection is ``REPLACE_AFTER_S`` old. If two connections open at about the
+        same time, a tie-break picks one (``node.topics.links``), and the relayed connection could win.
         """
         is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
         if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:

@@ -47,7 +47,7 @@ from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# Limit on a peer's connections beyond the first. Simultaneous dials add at most two; more suggest a bug.
+# We keep a peer's newest connection and at most this many older ones, which is enough for simultaneous dials.
 MAX_SPARE_CONNECTIONS = 3
 HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
 
@@ -72,7 +72,8 @@ class PeerPool(Service):
         self._peers: PeerRecords = {}
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
-        self.on_opinion: Signal[[]] = Signal()  # Fires when a peer's block, ban, pin or weight is updated.
+        # Fires when a peer's ban status changes or the application changes its settings for a peer.
+        self.on_opinion: Signal[[]] = Signal()
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
@@ -133,8 +134,8 @@ class PeerPool(Service):
     ) -> None:
         """Inject the dependencies that are created after the pool. Call this before ``run``.
 
-        ``finder`` looks up a peer's addresses. ``own_addresses`` returns our addresses, which tell us the
-        private networks we can reach. ``explain`` turns a dial error into a more specific error.
+        ``finder`` looks up a peer's addresses. ``own_addresses`` returns our addresses, so that we can check
+        whether a peer's private IP is in one of our subnets. ``explain`` makes a dial error more specific.
         """
         self._searches.finder = finder
         if own_addresses:
@@ -212,7 +213,7 @@ class PeerPool(Service):
         return frozenset(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_kept)
 
     def keep(self, endpoint_ids: Iterable[EndpointId]) -> None:
-        """Dial the peers saved before the restart, and mark them to be saved again."""
+        """Dial the given peers now, and mark them to be redialled after a restart."""
         for endpoint_id in endpoint_ids:
             record_of(self._peers, endpoint_id).is_kept = True
             self.want(endpoint_id, for_host=True)
@@ -280,7 +281,7 @@ class PeerPool(Service):
         return bool(fresh or fresh_relays)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Recover from a network change: ping all peers, redial if we lost an address, and probe paths."""
+        """Recover from a network change: ping all peers, redial if a local IP is gone, and probe paths."""
         if change & (NetworkChange.MOVED | NetworkChange.ADDRESSES):
             self._dials.network_changed(lost_address=NetworkChange.INTERFACE_LOST in change)
             self._punches.network_changed()
@@ -332,7 +333,7 @@ class PeerPool(Service):
         return self.peer_at(address) or await self._dials.meet(address)
 
     async def reach(self, endpoint_id: EndpointId, timeout_s: float) -> None:
-        """Dial the peer's known addresses without a lookup, so that any error is about those addresses.
+        """Test whether the peer is reachable by dialling its known addresses. Runs no discovery lookup.
 
         Raises PeerBlocked, DnsFailure, NoAddresses or any error of ``QuicEndpoint.dial``.
         """

@@ -51,9 +51,9 @@ PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
 def supersedes(new: Connection, old: Connection) -> bool:
     """Return True if ``new`` replaces ``old``, or False if the two count as simultaneous dials.
 
-    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. A Rust iroh node always
-    sends on its newest connection. With such a peer, it is enough that we dialled after ``old`` was
-    established.
+    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. But a Rust iroh peer
+    switches to its newest connection at once, and we must agree with its choice. So with such a peer, ``new``
+    also wins if we dialled it after ``old`` was established.
     """
     is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
     return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S

@@ -232,9 +232,9 @@ class Memory(StateFiles):
         self.save(BANS_FILE, _BansFile(VERSION, list(bans)))
 
     def save_records(self, records: Iterable[RememberedRecord]) -> None:
-        """Save the newest MAX_RECORDS address record timestamps. Raises StorageError.
+        """Save the timestamps of peers' address records. Raises StorageError.
 
-        ``records`` must be ordered oldest first.
+        ``records`` must be ordered oldest first, because only the last MAX_RECORDS entries are saved.
         """
         self.save(RECORDS_FILE, _RecordsFile(VERSION, list(records)[-MAX_RECORDS:]))
 

@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.keys import SecretKey
 class Opened(Struct, frozen=True):
     """Start-up details for the ``initialize`` response.
 
-    ``locked`` names the configuration fields that environment variables have fixed.
+    ``locked`` names the configuration fields that are read-only because environment variables set them.
     """
 
     identity: identity.Origin

@@ -16,14 +16,12 @@ from kukuri_sidecar.node.service import Service, Signal
 from kukuri_sidecar.wire.addr import PeerHint, is_ip_literal
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# We allow only a few custom discovery providers, because each request goes to every provider that supports
-# it.
+# We allow only a few custom discovery providers, because a single lookup may query all of them.
 MAX_PROVIDERS = 8
-# Maximum number of pending requests over all custom discovery providers. It leaves room for 64 topics and 8
-# dials that query providers at the same time.
+# Maximum number of pending requests over all custom discovery providers. It allows about three requests for
+# each of 64 topics and 8 concurrent dials.
 MAX_QUESTIONS = 256
-# A discovery provider's response may list at most this many peers. ``topic.join`` has the same limit on
-# bootstrap peers.
+# A discovery provider's response may list at most this many peers.
 MAX_ITEMS = 64
 MAX_ANSWERS = 64  # A discovery provider may send at most this many partial responses to one request.
 # Requests to a custom discovery provider time out after this long. The ``discovery.resolve`` RPC has the same
@@ -122,7 +120,7 @@ class ProviderRegistry(Service):
         self._has_changed()
 
     def repeat(self, owed: Iterable[ProviderRequestEvent]) -> None:
-        """Resend pending requests to a re-registered discovery provider, with the same ids.
+        """Resend pending requests to a re-registered discovery provider. Each request keeps its id.
 
         This may be called from an event loop callback, outside any task.
         """

@@ -6,6 +6,7 @@ while TCP works. Silence alone is not enough, because it has many causes.
 ``port_mapping`` asks the router to open our port by PCP or NAT-PMP (``proto.port_lease``) or UPnP
 (``net.upnp``).
 
-After a network change or a long system sleep, ``local_endpoint`` notifies every service, and peers are
-pinged. QUIC migrates our outbound connections, and we dial the peers of inbound connections ourselves.
+After a network change or a long system sleep, ``local_endpoint`` notifies every service, and we ping all
+peers. Outbound connections migrate to our new address. Inbound connections cannot migrate, so we dial those
+peers.
 """

@@ -14,7 +14,7 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import RelayFacts
 from kukuri_sidecar.node.transport import Transport
 
-# At startup, wait this long before connecting to the four public relays. Otherwise TLS setup would slow down
+# At startup, wait this long before connecting to iroh's default relays. Otherwise TLS setup would slow down
 # the first RPC responses.
 PUBLIC_DELAY_S = 0.25
 MEASURE_S = 1.0  # Once one relay's latency is measured, wait this long for the other relays before choosing.

@@ -30,7 +30,7 @@ from kukuri_sidecar.wire.ticket import encode_ticket
 
 
 class LocalEndpoint(Service):
-    """Tracks our addresses and relay, and reports changes to other services and the host application."""
+    """Tracks our IP addresses and our relay URL. Reports changes to other services and the application."""
 
     def __init__(self, context: NodeContext, endpoint: QuicEndpoint, dht: Dht, home: HomeRelay) -> None:
         # The external address that the router forwards to us; ``PortMapping`` sets it.

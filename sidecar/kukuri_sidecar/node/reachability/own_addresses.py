@@ -29,7 +29,8 @@ def own_addresses(
     by DHT nodes) or ``interface``.
 
     A wildcard socket contributes every interface address of its IP family, or loopback if the machine has no
-    addresses. If there are too many interface addresses, IPv4 and IPv6 share the available slots.
+    addresses. If the result would exceed ``MAX_OWN_ADDRESSES``, we drop interface addresses, keeping a
+    balance of IPv4 and IPv6.
     """
     found: dict[SocketAddr, AddressSource] = {SocketAddr.parse(text): "advertised" for text in advertised}
     if mapped:
@@ -56,10 +57,10 @@ def own_addresses(
 def forwarded_addresses(
     advertised: Iterable[str], mapped: SocketAddr | None, seen_by_dht: Iterable[SocketAddr]
 ) -> tuple[SocketAddr, ...]:
-    """Return the configured and port-mapped addresses whose ports we can announce in the DHT.
+    """Return the addresses from ``advertised`` and ``mapped`` that we can announce in the DHT.
 
-    A DHT node pairs an announced port with the source IP of our packet. An address is therefore left out if
-    DHT nodes see us at a different IP.
+    An announcement carries only a port; the DHT node takes the IP from our packet's source address. So we
+    omit an address if DHT nodes see us at a different IP.
     """
     # A private mapped address means a second NAT beyond our router, so outside peers cannot reach it.
     if mapped and not _is_global(mapped.host):

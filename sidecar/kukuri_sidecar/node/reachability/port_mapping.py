@@ -113,7 +113,8 @@ class PortMapping(Service):
                 _log.exception("asking the router failed")
                 self._tell(None)
             self._waiting = anyio.CancelScope()
-            # Router announcements cannot interrupt this sleep, so they cannot cause a flood of requests.
+            # The router's restart announcement cancels ``_waiting`` to make us retry early. The first sleep
+            # is outside that scope, so that repeated announcements cannot make us flood the router.
             await anyio.sleep(AGAIN_S)
             with self._waiting:
                 await anyio.sleep(0 if was_open else REST_S - AGAIN_S)

@@ -96,7 +96,10 @@ class UdpMonitor(Service):
             self._context.network_changed(NetworkChange.UDP_RETURNED)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Test TCP connectivity with a pkarr lookup whenever the detector requests it, until cancelled."""
+        """Send an HTTP request to the pkarr relays whenever ``UdpBlockDetector`` asks, until cancelled.
+
+        If HTTP works while UDP gets no responses, we know that we are online and UDP is blocked.
+        """
         task_status.started()
         while True:
             await self._wants_answer.wait()

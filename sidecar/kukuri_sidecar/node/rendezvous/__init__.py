@@ -4,7 +4,7 @@ Each rendezvous method, called a scheme, yields candidates: addresses without an
 an address. The QUIC handshake verifies a candidate's id, and the gossip protocol shows whether it is a
 member.
 
-``local_network`` finds members that advertise a tag for the topic by mDNS. Rust iroh nodes advertise no tags,
-so a topic without neighbours sends a gossip Join to two such nodes every 10 s. Each node is tried at most
-once in 10 minutes, and ignores the Join if it is not a member.
+``local_network`` finds members that advertise the topic by mDNS. Rust iroh nodes do not advertise their
+topics, so we have to guess. While we have no neighbour in a topic, we send a gossip Join to two local iroh
+nodes every 10 s. Non-members ignore the Join. We try each node at most once in 10 minutes.
 """

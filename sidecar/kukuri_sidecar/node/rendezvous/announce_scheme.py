@@ -35,25 +35,25 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import Target, TopicId
 from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
-# We repeat our announce at this interval, because DHT nodes forget it after 30 minutes.
+# We announce our address at this interval, because DHT nodes forget it after 30 minutes.
 ANNOUNCE_INTERVAL_S = 25 * 60.0
 # Pauses between the first DHT lookups after joining a topic. The immediate repeat finds a peer that announced
 # itself during our first lookup. The later repeats find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
 # Pause between DHT polls while we have no neighbour, so that we dial a newcomer within 10 s.
 EAGER_INTERVAL_S = 8.0
-# If we have a relay, we poll the DHT less often after this long without a neighbour. New topic members can
-# still dial us through the relay.
+# While we have no neighbour, we poll the DHT often. If new topic members can reach us through a relay, we
+# slow down after this long.
 EAGER_FOR_S = 300.0
-# Normal pause between DHT polls. To connect through NATs, we must find and dial a new topic member within 30
-# s of its dial to us. After that, the member's NAT mapping expires.
+# Normal pause between DHT polls, short enough for hole punching. When a new topic member dials us, its NAT
+# lets our packets in for 30 s. We must find the member in the DHT and dial back within that time.
 QUIET_INTERVAL_S = 25.0
 # Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. We keep polling so that disconnected
 # groups of topic members find each other within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
-# An announce goes to the 8 closest DHT nodes. We poll only the closest few, because other topic members may
-# not have announced to the more distant ones.
+# We poll this many of the DHT nodes closest to the infohash. Each topic member announces to the 8 closest
+# nodes that it can find. These sets differ between members, but usually share the very closest nodes.
 POLLED_NODES = 4
 JITTER = 0.2
 
@@ -105,8 +105,8 @@ class AnnounceScheme:
                 forwarded, self._renew_at = self._forwarded(), {}
             keys = self._keys()
             self._renew_at = {key: self._renew_at.get(key, -inf) for key in keys}
-            # The topic's infohash rotates. Topic members announce under all infohashes that are valid now, so
-            # polling the current one is enough.
+            # The topic's infohash rotates. Around a rotation, members announce under both the old and the new
+            # infohash, so we need to poll only one.
             current = keys[0]
             wanted = [key for key in keys if is_newcomer or self._is_due(key)]
             if current not in wanted:
@@ -138,8 +138,8 @@ class AnnounceScheme:
     async def _poll(self, key: Target) -> list[SocketAddr]:
         """Ask one DHT node per address family for the peers under ``key``, and return these peers.
 
-        We have announced ourselves, so a working node returns at least our own address. After an empty
-        response, we stop polling that node and ask the next.
+        We have announced ourselves, so a working node returns at least our own address. If a node returns
+        nothing, we remove it from ``_polled`` and try another node from that queue.
         """
         found: list[SocketAddr] = []
         for is_v6, nodes in self._polled.items() if self._can_poll(key) else ():
@@ -157,9 +157,10 @@ class AnnounceScheme:
         return found
 
     async def _look_up(self, keys: list[Target], current: Target) -> AsyncGenerator[SocketAddr, None]:
-        """Look up the given infohashes concurrently, renew due announces, and yield the peers found.
+        """Look up the infohashes in ``keys`` concurrently, and yield the peers found.
 
-        The lookup of ``current`` also selects the DHT nodes that we poll from now on.
+        A lookup also renews our announcement if necessary. ``current`` is the topic's current infohash. We
+        remember the DHT nodes closest to it, so that we can later ask them directly for new members.
         """
         if current in keys and (current != self._polled_key or self._is_due(current)):
             self._polled_key, self._polled = current, {}
@@ -180,14 +181,17 @@ class AnnounceScheme:
                             is_stored |= report.write is not None and report.write.stored > 0
                             if key == current and report.closest:
                                 self._select(key, report)
-                # If no node stored the announce, it stays due and is repeated with the next lookup.
+                # If no DHT node stored our announcement, we announce again with the next lookup.
                 if is_stored:
                     self._counters.announces += 1
                     pause_s = ANNOUNCE_INTERVAL_S * (1 - JITTER * self._rng.random())
                     self._renew_at[key] = anyio.current_time() + pause_s
 
     def _select(self, key: Target, report: LookupReport) -> None:
-        """Pick the DHT nodes closest to ``key`` for polling. Re-announce if none stores our address."""
+        """Remember the DHT nodes closest to ``key``, so that we can poll them for new topic members.
+
+        If none of these nodes received our last announcement, schedule a new announcement.
+        """
         nodes = sorted(report.closest, key=lambda node: key_of(node.node_id) ^ key_of(key))
         is_v6 = nodes[0].addr.is_ipv6
         self._polled[is_v6] = deque(nodes[:POLLED_NODES])

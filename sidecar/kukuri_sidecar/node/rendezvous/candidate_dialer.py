@@ -1,11 +1,11 @@
 """Dials the addresses that rendezvous found, and passes each responding peer to the topic.
 
-A candidate that is an endpoint id is passed on directly, and the topic dials it using the address book.
+If rendezvous found an endpoint id instead, we pass the id to the topic without dialling.
 
 Two peers behind NATs can connect only if they dial each other within about 30 s, the lifetime of a NAT
-mapping. So an address that timed out is redialled when a lookup returns it again. The first redials keep our
-NAT mapping open for 80 s. After that, we redial once a minute while we have no neighbour. A peer that has
-just joined also keeps its mapping open for 80 s, so one of our redials falls into that period.
+mapping. So we redial an unresponsive address when a lookup returns it again. We redial often at first, and
+then once a minute while we have no neighbour. Once a minute is enough, because a new member's frequent
+redials keep its NAT open to us for 80 s.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 Candidate: TypeAlias = SocketAddr | EndpointId
 """The socket address or endpoint id of a peer that may be a member of the topic."""
 
-# Maximum number of tried candidates remembered per topic; a DHT answer may hold hundreds of fake addresses.
+# Per topic, we remember this many peers that we have tried to contact. The limit is needed because a DHT
+# response may hold hundreds of fake addresses.
 MAX_REMEMBERED = 512
 # We wait this long before contacting the same possible topic member again.
 ASK_AGAIN_S = 300.0
@@ -41,8 +42,8 @@ MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-# Minimum pause before each of the first FIRST_REDIALS redials of an address. The actual pause is longer,
-# because we redial only when the DHT returns the address again.
+# After a dial timeout, we wait at least this long before redialling the address, and only a new DHT result
+# triggers the redial. After FIRST_REDIALS redials, the wait grows to LATER_REDIAL_S.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
 # We redial one IP address at most this many times every ASK_AGAIN_S seconds, counting all its ports together.
@@ -79,8 +80,9 @@ class CandidateDialer:
     ) -> None:
         """Create the dialer for one topic.
 
-        ``unanswered`` is called after each dial timeout. The argument is True if the unresponsive peer may
-        have just joined the topic.
+        The dialer calls ``unanswered(is_new)`` after each dial timeout, so that the caller can try to reach
+        the peer through a relay. ``is_new`` is True for a peer's first timeout; we tell peers apart by
+        address.
         """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
@@ -102,9 +104,10 @@ class CandidateDialer:
         self._dialling = 0
 
     async def run(self, candidates: AsyncIterator[Candidate]) -> None:
-        """Dial the addresses among ``candidates`` and pass the endpoint ids to the topic, until cancelled.
+        """Pass the endpoint id of each candidate to the topic, until cancelled.
 
-        Neighbours are skipped and retries are rate-limited. Several calls may run concurrently.
+        If a candidate is an address, we first dial it to learn the id. Neighbours are skipped and retries are
+        rate-limited. Several calls may run concurrently.
         """
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
@@ -200,8 +203,9 @@ class CandidateDialer:
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
-            # A peer behind a symmetric NAT appears in the DHT with many ports. So a new port at a known IP
-            # counts as a new peer only while we have no neighbour.
+            # Guess whether this peer has just joined the topic; if so, ``_unanswered`` triggers a DHT lookup.
+            # A new port at a known IP may just be a known peer behind a symmetric NAT. We spend a lookup on
+            # that doubtful case only if we still need a first neighbour.
             is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
             self._silent[address] = timeouts + 1, anyio.current_time()
             self._unanswered(is_new and not timeouts)

@@ -11,10 +11,9 @@ class RendezvousCounters(Struct):
     # Number of searches for topic members. Each DHT lookup counts once, and so does each poll of the custom
     # discovery providers.
     lookups: int = 0
-    # Number of discovered addresses and endpoint ids that were tried.
+    # Number of discovered addresses and endpoint ids that we selected for dialling, excluding redials.
     candidates: int = 0
-    # Number of possible topic members that we found, either by dialling an address or by learning an endpoint
-    # id.
+    # Number of possible topic members whose endpoint id we learned, from a lookup or from a QUIC handshake.
     meetings: int = 0
     # Number of times that the DHT or a custom discovery provider accepted our announcement for a topic.
     announces: int = 0

@@ -1,8 +1,10 @@
-"""Rendezvous on the local network, without DHT, tickets or internet access.
+"""Finds topic members on the local network, without DHT, tickets or internet access.
 
-Sidecars advertise a tag for each of their topics by mDNS (``wire.local_record``), and a peer that shares a
-topic is dialled at once. Plain iroh nodes advertise no tags, so a topic without neighbours probes them: it
-connects and sends a gossip Join. Probes are rate-limited, and a node that does not join is disconnected.
+We advertise a tag for each of our topics by mDNS (see ``wire.local_record``), and immediately dial any peer
+that advertises the same topic.
+
+Rust iroh nodes advertise no topics. While a topic has no neighbour, we probe these nodes with a gossip Join.
+We rate-limit the probes and disconnect from nodes that do not answer.
 """
 
 from __future__ import annotations
@@ -20,8 +22,8 @@ from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
 
-# Rust iroh nodes do not advertise their topics by mDNS, so we send them a gossip Join to find out. We wait
-# this long first, in case a peer that does advertise the topic appears.
+# Delay before we probe Rust iroh nodes, which do not advertise their topics by mDNS. A peer that does
+# advertise our topic may appear meanwhile and make the probe unnecessary.
 GUESS_AFTER_S = 2.0
 # Each round sends a gossip Join to this many Rust iroh nodes on the LAN, to learn if they are in the topic.
 GUESSES = 2
@@ -79,9 +81,9 @@ class LocalNetworkRendezvous:
         return tuple(topic_tag(one.topic_id, one.plan.secret, self._own_id) for one in latest)
 
     def found(self, discovered: Discovered, tags: tuple[bytes, ...] | None) -> None:
-        """Record an endpoint discovered by mDNS, and offer it to each of our topics that it advertises.
+        """Record an endpoint discovered by mDNS, and report it as a member of the topics that we share.
 
-        ``tags`` identifies the endpoint's topics. It is None for a plain iroh node, which advertises none.
+        ``tags`` identifies the endpoint's topics. It is None for Rust iroh nodes, which advertise no topics.
         """
         endpoint_id = discovered.endpoint_id
         is_new = endpoint_id not in self._here
@@ -97,7 +99,7 @@ class LocalNetworkRendezvous:
         """Forget an endpoint that has disappeared from mDNS, without closing connections to it."""
         self._here.pop(endpoint_id, None)
 
-    # --- matching discovered endpoints to topics, and probing plain iroh nodes -------------------------
+    # --- finding topic members among the discovered endpoints ------------------------------------------
 
     def _match(self, endpoint_id: EndpointId, searches: list[TopicSearch]) -> bool:
         """Report the endpoint as a member of each topic that it advertises; return whether any matched."""

@@ -91,7 +91,10 @@ class Rendezvous(Service):
         return not search.plan.schemes or bool(self._usable(search.plan))
 
     def withdraw(self, topic_id: TopicId) -> None:
-        """Stop announcing the topic and searching for its members. Past DHT announces last up to 30 min."""
+        """Stop announcing the topic and searching for its members.
+
+        DHT nodes may keep our last announcement for up to 30 minutes.
+        """
         self._nearby.stop(topic_id)
         self._end(topic_id)
 
@@ -106,9 +109,9 @@ class Rendezvous(Service):
         return [OBSERVABLE[scheme] for scheme in in_use]
 
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
-        """Return the methods by which each topic searches for members, for the privacy report.
+        """Return the rendezvous schemes that each topic uses, for the privacy report.
 
-        The method ``provider`` is listed only while a custom discovery backend is registered.
+        The result includes "provider" only while the application has a custom discovery backend registered.
         """
         has_providers = bool(self._providers.names("rendezvous"))
         return {
@@ -117,14 +120,14 @@ class Rendezvous(Service):
         }
 
     def configure(self, config: Config) -> None:
-        """Wake the tasks that publish our id in the DHT, because ``publish.dht`` may have changed."""
+        """Recheck whether to publish our id in the DHT, because the privacy settings may have changed."""
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:
         """Announce our topics again after a network change.
 
-        A new home relay only wakes the tasks that write our id to the topics' member lists in the DHT. A new
-        network, unblocked UDP or a DHT restart also restarts every search.
+        All searches for topic members restart if we switched networks, UDP works again or the DHT restarted.
+        If only our home relay changed, we just recheck whether to publish our id in the DHT.
         """
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()

@@ -1,11 +1,10 @@
-"""Finds the endpoint ids of topic members that cannot be dialled at the address they announced in the DHT.
+"""Finds the endpoint ids of topic members that cannot be dialled directly.
 
-Dialling through a relay needs an endpoint id, but a DHT announce holds only an address. So a member with a
-relay adds its id to the topic's roster, a member list in the DHT (``wire.roster``). Other members read the
-roster after a dial has timed out, instead of polling it.
+Dialling through a relay needs an endpoint id, but a DHT announcement holds only an address. So each member
+that has a relay adds its id to the roster, a member list in the DHT (see ``wire.roster``). When a direct dial
+times out, we look for ids in the roster.
 
-If two members write at once, one write is lost. They can still meet, because the member whose write was lost
-reads the other member's id.
+If members A and B write concurrently, B may overwrite A's id. They can still connect, because A reads B's id.
 """
 
 from __future__ import annotations
@@ -35,14 +34,14 @@ from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, rost
 RENEW_S = 3_600.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
-# Pauses between reads of the topic's member list while we have no neighbour. An existing member may need 45 s
-# to notice us and add its id, so the reads must span more than that.
+# Pauses between reads of the topic's member list in the DHT while we have no neighbour. A peer that cannot
+# dial us adds its id to the list, so that we can dial it by relay. That can take 45 s, so the pauses must add
+# up to more.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-# If we stay without a neighbour and dials keep timing out, we reread the topic's member list at this
-# interval.
+# Interval between reads of the topic's member list while we have no neighbour and dials keep timing out.
 STILL_SILENT_S = 300.0
-# Reads of the topic's member list are rate-limited, because anyone can trigger a read by announcing a dead
-# address.
+# Rate limit on reads of the topic's member list. A dial timeout triggers a read, and an attacker can cause
+# timeouts by announcing unreachable addresses.
 READS_PER_S, READS_BURST = 1 / 120, 8
 
 
@@ -77,12 +76,13 @@ class Roster:
         self._news = anyio.Event()
 
     def unanswered(self, is_new: bool) -> None:
-        """Schedule a read of the topic's member list in the DHT, because a dial has timed out.
+        """Handle a dial timeout by scheduling a read of the topic's member list in the DHT.
 
-        ``is_new`` is True if the unresponsive peer may have just joined the topic.
+        The list may hold the peer's endpoint id, which lets us dial through a relay. If this is the peer's
+        first timeout (``is_new``), we read the list promptly.
         """
-        # After losing a neighbour, check that the topic's member list in the DHT still lists us or one of our
-        # neighbours.
+        # Also read the list promptly after losing a neighbour. Newcomers may have reached us through that
+        # neighbour, so we may now need to add our own id.
         before, self._last_neighbors = self._last_neighbors, set(self._search.neighbors())
         if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
@@ -96,7 +96,10 @@ class Roster:
         self._news.set()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
-        """Keep our id in the topic's member list. After a dial timeout, yield the other members' ids."""
+        """Keep our id in the topic's member list in the DHT, and yield the other members' ids.
+
+        Dialling by id through a relay is a fallback, so we yield ids only after a direct dial has timed out.
+        """
         while True:
             now = anyio.current_time()
             read_at, renew_at = self._read_at(now), self._renew_at if self._has_relay() else inf
@@ -157,7 +160,7 @@ class Roster:
         return newest.seq, []
 
     async def _write(self, keys: RosterKeys, last_seq: int, others: Sequence[EndpointId]) -> bool:
-        """Write the topic's member list (our id, then ``others``); return whether any DHT node stored it."""
+        """Publish our id and ``others`` in the DHT; return whether any DHT node stored the list."""
         # Using the clock gives concurrent writers different sequence numbers, so all DHT nodes agree on which
         # write wins.
         seq = min(max(last_seq + 1, self._wall_ms()), MAX_SEQ)

@@ -24,12 +24,12 @@ class Plan:
 class TopicSearch(Struct, frozen=True):
     """A request to find a topic's members.
 
-    The peers found are reported to ``topics``. The other callbacks read the topic's neighbours and messages.
+    ``topics`` is the listener that receives the results.
     """
 
     topic_id: TopicId
     plan: Plan
     topics: CandidateListener
     neighbors: Callable[[], Sequence[EndpointId]]
-    # Returns the hashes of the topic's latest messages, for our distributed-topic-tracker record in the DHT.
+    # Returns the hashes of the topic's latest messages, which we may publish in our DHT membership record.
     message_hashes: Callable[[], Sequence[bytes]]

@@ -1,13 +1,14 @@
 """Rendezvous scheme ``tracker``: topic members store signed, encrypted records in the DHT.
 
-The records are stored under a DHT key, called the slot, that changes every minute. The scheme is compatible
-with the Rust crate distributed-topic-tracker 0.3, so sidecars and iroh nodes using that crate find each
-other. A record holds only the ids of its publisher and up to five neighbours. Their addresses must come from
+The DHT key, called the slot, changes every minute. Each DHT node keeps the first record that it receives for
+a slot. A record lists the ids of its publisher and up to five neighbours. Their addresses must come from
 elsewhere (bootstrap peers, gossip peer data, earlier connections).
 
-We differ from the crate in three ways. We do not retry a write to a slot that is full of other members'
-records. A topic without neighbours polls every 1.5 s only during the first minute. We omit BEP 44 ``cas``,
-because the comparison could only fail.
+The scheme is compatible with the Rust crate distributed-topic-tracker 0.3, with three differences:
+
+- The crate retries a write if other members wrote first. We do not.
+- The crate polls every 1.5 s while it has no neighbour. We slow down after a minute.
+- The crate uses BEP 44 compare-and-swap. We do not, because all records have the same sequence number.
 """
 
 from __future__ import annotations
@@ -58,20 +59,18 @@ RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
 # Pause between DHT reads while the topic has no neighbour.
 POLL_INTERVAL_S = 1.5
-# After POLL_EAGERLY_S, we slow our DHT reads to this interval, unlike the Rust tracker crate. We still find
-# every topic member, because each member's record stays readable for 1-2 minutes.
+# Pause between DHT reads once POLL_EAGERLY_S has passed. We miss no records at this rate, because each record
+# stays readable for 1-2 minutes.
 LATER_POLL_INTERVAL_S = 8.0
-# We poll the DHT at the short POLL_INTERVAL_S for this long after we start searching for topic members. The
-# Rust tracker crate has no such limit.
+# A search for topic members polls the DHT every POLL_INTERVAL_S for this long, then slows down.
 POLL_EAGERLY_S = 60.0
 # After each DHT read, we try to join the topic through at most this many of the peers found.
 MAX_JOIN_PEERS = 4
-# Pause between join attempts. If one attempt succeeds, we may not need the others.
+# We give each peer this long to accept our gossip Join before we decide whether to try the next peer.
 JOIN_SETTLE_S = 0.1
 # We keep sending gossip Joins until the topic has this many neighbours, so that small isolated groups merge.
 ENOUGH_NEIGHBORS = 4
 # A lookup collects at most this many records, because 20 DHT nodes store the key and each keeps one record.
-# This limit does not come from the Rust tracker crate.
 MAX_READ_RECORDS = 20
 
 
@@ -179,9 +178,9 @@ class TrackerScheme:
         return chosen + sample(self._rng, list(others), MAX_JOIN_PEERS - len(chosen))
 
     async def _publish(self, slot: Slot) -> bool:
-        """Write our topic membership record to the DHT.
+        """Write our topic membership record to the DHT; return False if the write needs a retry.
 
-        Returns True if any DHT node stored it or already holds another topic member's record.
+        If another member wrote first, a retry is useless, because DHT nodes keep the first record.
         """
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")

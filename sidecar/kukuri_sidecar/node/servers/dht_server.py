@@ -50,8 +50,8 @@ LOCAL = DhtCoreConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    # Relax the anti-amplification limit, since address spoofing is no threat on a local network. Read-only
-    # nodes of the Rust DHT implementation need this, because we cannot validate their addresses.
+    # Relax the anti-amplification limit, since spoofing is no threat on a local network. Read-only DHT
+    # clients ignore the pings that validate their address, so some would otherwise never get a large answer.
     amplification=20.0,
 )
 

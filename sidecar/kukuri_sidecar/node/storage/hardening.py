@@ -13,7 +13,8 @@ _log = logging.getLogger(__name__)
 def harden() -> None:
     """Disable core dumps and debugger access to protect the secret key. Applies to PyInstaller builds only.
 
-    Python cannot wipe memory, so root and the user who runs the application can still read the key.
+    This does not hide the key from root or from the user who runs the application. The key also stays in
+    memory, which Python cannot wipe.
     """
     if not getattr(sys, "frozen", False) or sys.platform == "win32":
         return

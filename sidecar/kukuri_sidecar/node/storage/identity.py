@@ -69,7 +69,7 @@ def from_profile(profile: Profile) -> tuple[SecretKey, Origin]:
 
 
 class KeySearch:
-    """Generates random keys until the endpoint id has ``pow_bits`` bits of proof of work.
+    """Generates keys until the hash of the endpoint id starts with ``pow_bits`` zero bits (proof of work).
 
     Each attempt takes 60 us, so call ``run`` in a thread.
     """
@@ -88,10 +88,10 @@ class KeySearch:
 
 
 def replace(profile: Profile | None, secret: SecretKey) -> None:
-    """Replace the profile's key, if there is a profile; the old key is lost.
+    """Overwrite the profile's secret key. Does nothing if ``profile`` is None.
 
-    Fields written by newer versions are kept. Blocks on the disk. After a StorageError the file holds the old
-    key, unless only the final directory fsync failed.
+    Keeps fields written by newer versions. Blocks on the disk. A StorageError normally leaves the old key in
+    place. If the error comes from the final directory fsync, the file already holds the new key.
     """
     if profile is not None:
         before = _decode(profile.read(IDENTITY_FILE) or b"{}", dict[str, object]) or {}

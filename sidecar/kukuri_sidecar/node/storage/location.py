@@ -40,8 +40,8 @@ def folder_name(client_name: str) -> str:
 def open_default(client_name: str, *, has_key: bool) -> Profile | None:
     """Open the application's default profile folder. Blocks; raises ProfileInUse or StorageError.
 
-    ``has_key`` means that the application supplies its own secret key. Such an application gets no folder
-    (None), unless release 0.1.0 already created one for it.
+    ``has_key`` means that the application supplies its own secret key. In that case we create no folder: we
+    return the folder that kukuri-sidecar 0.1.0 created for the application, or None.
     """
     legacy, name = legacy_folder(), folder_name(client_name)
     own = legacy.with_name("kukuri-sidecar-apps") / name
@@ -74,10 +74,10 @@ def why_no_profile(folder: Path) -> str | None:
 
 
 def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
-    """Return whether the application may use ``legacy``, the shared profile folder of release 0.1.0.
+    """Return whether the application may use ``legacy``, the profile folder of kukuri-sidecar 0.1.0.
 
-    If the folder has an owner marker file, the marker must name this application. Otherwise we guess the
-    owner from the folder's files. ``has_key`` says whether the application supplies its own secret key.
+    If the folder has an owner marker file, the marker must name this application. If it has no marker, we
+    guess the owner from the other files. ``has_key`` means that the application supplies its own secret key.
     """
     files = _file_names(legacy)
     if owners := [name for name in files if name.startswith(OWNER_PREFIX)]:
@@ -87,7 +87,7 @@ def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
             return True
     if "identity.json" in files:
         return not has_key
-    # The folder has no key file. If it has saved topics, their writer must have supplied its own secret key.
+    # A folder with saved topics but no key file belongs to an application that supplies its own key.
     if "topics.json" in files:
         return has_key
     return "config.json" in files or not (client_name or has_key)

@@ -43,8 +43,8 @@ def _fields(text: str, type_: type[Struct]) -> dict[str, object]:
 
 def _entries(text: str, type_: type[Struct]) -> list[object]:
     fields = msgspec.structs.fields(type_)
-    # Decide whether a damaged list item may be rebuilt from its individual fields. This is unsafe if any
-    # field is optional, because a damaged optional field would silently revert to its default.
+    # We can recover a damaged JSON object by parsing each field separately. This is safe only if all fields
+    # are required, because a damaged optional field would silently revert to its default.
     may_reassemble = all(field.required for field in fields) and get_origin(fields[-1].type) is Entries
     # A stray "}" can end a JSON object too early. This pattern detects the object's leftover keys.
     continuation = re.compile(r'[^"{]*"(' + "|".join(field.name for field in fields[1:]) + ')"')

@@ -1,7 +1,7 @@
-"""Recovers rows from a damaged SQLite file by reading each b-tree page on its own.
+"""Recovers rows from a damaged SQLite file by parsing each b-tree page separately.
 
-A query stops at the first damaged page, and Python does not expose SQLite's recovery extension. The layout is
-that of SQLite's "Database File Format".
+An SQL query would stop at the first damaged page, and Python does not expose SQLite's recovery extension. For
+the page layout, see "Database File Format" in the SQLite documentation.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""The JSON files in which a profile keeps state.
+"""The small JSON files that keep the node's state between runs.
 
-The files are small, and only their owner can read them, because they contain topic secrets. They are treated
-as caches: a damaged entry is skipped, and an unreadable file is replaced. Both cases cause a warning, and the
-original is kept as ``*.corrupt``. Fields written by newer versions are preserved. The secret key is stored
-elsewhere.
+Only their owner can read the files, because they contain topic secrets. The secret key is stored elsewhere.
+
+We treat the files as caches: we skip a damaged entry and replace an unreadable file. In both cases we warn
+and keep the original as ``*.corrupt``. We preserve fields written by newer versions.
 """
 
 from __future__ import annotations

@@ -34,9 +34,9 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
 
 
 def with_strangers(value: Json, found: dict[str, Json]) -> Json:
-    """Add the unknown fields ``found``, which decoding had skipped, back into the JSON ``value``.
+    """Return a copy of the JSON ``value`` with its unknown fields restored.
 
-    Return the merged copy. Unknown fields of list items that no longer exist are dropped.
+    The argument ``found`` holds the fields that decoding skipped. Fields of deleted list items are dropped.
     """
     if isinstance(value, list):
         return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]

@@ -1,9 +1,13 @@
-"""Topics over gossip: joining, publishing, delivery, and the QUIC connections that carry the messages.
+"""Gossip topics: joining, publishing, delivery, and the QUIC connections that carry the messages.
 
-``topics`` joins and leaves, ``join`` tries candidates until the topic has a neighbour, ``publisher`` sends
-the application's messages, ``deliveries`` passes received ones on, ``swarm`` drives the gossip state machine
-over one ``gossip_link`` per peer, and ``link_watch`` closes links that no longer respond.
+The main modules are:
 
-While a peer's path is congested or the upload cap is reached, payloads wait in ``held_payloads`` instead of
-being written to QUIC, so that control frames can overtake them.
+- ``topics.py`` joins and leaves topics.
+- ``join.py`` schedules join attempts until a topic has a neighbour.
+- ``publisher.py`` sends the application's messages.
+- ``deliveries.py`` passes received messages to the application.
+- ``swarm.py`` drives the gossip state machine.
+- ``gossip_link.py`` sends and receives frames on one connection.
+- ``link_watch.py`` closes unresponsive connections.
+- ``held_payloads.py`` queues payloads while bandwidth is short, so that control frames can overtake them.
 """

@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# The key (topic, author, session) identifies one series of sequence numbers.
+# Messages are numbered per (topic, author, session id). An author picks a random session id at each start.
 _Author = tuple[str, str | None, int | None]
 
 # We emit a ``topic.invalid`` event for the first invalid message and then for every 100th.
@@ -120,9 +120,9 @@ class Deliveries:
             self._tell(event)
 
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
-        """Deliver a verified message that was fetched from a neighbour's history.
+        """Deliver a verified message that we fetched from a neighbour's message history.
 
-        Messages that the application received live before it enabled history are skipped.
+        Skip the message if gossip already delivered it while our own history was disabled.
         """
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)
@@ -145,7 +145,7 @@ class Deliveries:
             author_time_ms=envelope.ts_ms,
         )
         self._tell(event)
-        # This message may fill a sequence gap, so deliver the live messages that the gap was blocking.
+        # Deliver any later messages that were waiting for this sequence number.
         self._emit_joined(self._order.skip((event.topic_id, event.author, envelope.session), envelope.seq))
 
     def _tell(self, message: TopicMessageEvent) -> None:

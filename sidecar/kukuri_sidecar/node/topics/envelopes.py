@@ -19,7 +19,7 @@ MAX_AGE_MS = 120_000  # Messages older than this are rejected, as they may be re
 MAX_AHEAD_MS = 30_000  # A timestamp may be this far in the future, to tolerate clock skew.
 AUTHOR_PER_S = 50.0  # We accept this many messages per second from each author.
 AUTHOR_BURST = 200.0
-# Our burst limit is half of AUTHOR_BURST, because network delay can make two bursts arrive together.
+# We send bursts of at most half of AUTHOR_BURST, because network delay can make two bursts arrive together.
 OWN_BURST = 100.0
 # A signed message waits in the send queue for at most this long. That is 30 s less than the maximum age that
 # receivers accept, to allow for transit time and clock skew.
@@ -31,8 +31,8 @@ class Mode(StrEnum):
     """Whether a topic signs outgoing messages and verifies incoming messages."""
 
     RAW = "raw"  # Payloads are published and delivered unchanged.
-    # We sign only repeated payloads, which peers would otherwise drop as duplicates. Received signed messages
-    # are verified and unwrapped.
+    # We sign a payload only if it repeats a recent one. Signing adds a sequence number, so peers do not drop
+    # the repeat as a duplicate. We verify and unwrap any signed message that we receive.
     AUTO = "auto"
     SIGNED = "signed"  # We sign every payload, and we deliver and forward only signed messages.
 
@@ -65,14 +65,17 @@ class OpenedEnvelope(Struct, frozen=True):
 
 
 class Envelopes:
-    """Signs our messages and detects replays; one per node. Message ages are measured in wall time."""
+    """Signs outgoing messages and validates incoming messages.
+
+    All topics share one instance. Message ages are measured by the wall clock.
+    """
 
     def __init__(self, secret: SecretKey, rng: Rng, wall_ms: WallMs) -> None:
         self._secret = secret
         self._wall_ms = wall_ms
         first = rng.getrandbits(32)
-        # Neighbours-only messages use a second session id with its own sequence numbers. Otherwise topic
-        # members that never receive these messages would see gaps.
+        # A session id identifies one series of sequence numbers. Broadcasts and neighbours-only messages use
+        # separate series, or else peers that receive only our broadcasts would see gaps.
         self._sessions = (first, first ^ 1)
         self._next_seq: dict[tuple[TopicId, int], int] = {}
         self._windows: ReplayWindows[tuple[TopicId, EndpointId, int]] = ReplayWindows()
@@ -98,8 +101,10 @@ class Envelopes:
     def open(self, topic_id: TopicId, mode: Mode, content: bytes, now: float) -> OpenedEnvelope | Flaw:
         """Validate a received message and return its payload, or the reason for rejecting it.
 
-        Cheap checks run first, and only valid envelopes enter the replay window. Mode ``auto`` also rejects
-        an invalid envelope, because the application could mistake its bytes for a signed message.
+        If a message looks signed but is invalid, we never fall back to delivering it as unsigned: the
+        application might take it for authentic. ``Mode.RAW`` skips all checks.
+
+        Cheap checks run first, and only valid messages enter the replay window.
         """
         if mode is Mode.RAW:
             return OpenedEnvelope(content)

@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.gossip_messages import (
 )
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-# Payloads are dropped while a connection has more than this many bytes queued or unacknowledged.
+# We drop outgoing gossip payloads while a connection has more than this many bytes queued or unacknowledged.
 MAX_BACKLOG_BYTES = 512 * 1024
 # We buffer up to this many frames from a rate-limited peer, enough for a full flow control window.
 MAX_EARLY_FRAMES = 16_384
@@ -59,19 +59,19 @@ class LinkOwner(Protocol):
         """Throttle the peer: wait ``wait_s`` before granting it more flow control credit."""
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel the ``return_credit`` call that ``hold_credit`` scheduled."""
+        """Cancel the timer that would grant the throttled peer more flow control credit."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Called with other peers' payloads that we dropped for lack of bandwidth instead of forwarding."""
+        """Called with the payloads that we could not forward because we lacked bandwidth."""
 
     def await_turn(self, link: GossipLink) -> None:
-        """Call ``link.release`` when the upload cap allows the link to send."""
+        """Schedule ``link.release`` to run when the upload rate limit allows the link to send."""
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
         """Called when the peer has ended its last stream.
 
-        ``is_polite`` is True if the peer sent a Disconnect first. Otherwise the peer may be unable to send:
-        iroh-gossip's send loop exits when it meets an oversize message.
+        ``is_polite`` is True if the peer sent a Disconnect first. Streams that end without a Disconnect
+        suggest that the peer's send loop has died, as iroh-gossip's does on an oversize message.
         """
 
     def link_progressed(self, link: GossipLink) -> None:
@@ -84,7 +84,7 @@ class LinkOwner(Protocol):
 class Haste(Struct):
     """Counts the frames that a peer sent while over its rate limit, to detect flooding.
 
-    Counting began at the time ``since``. Payloads that the peer only forwarded are not counted.
+    ``since`` is the start time of the count. Frames that carry other authors' messages do not count.
     """
 
     since: float = -inf
@@ -128,7 +128,7 @@ class GossipLink:
     ) -> None:
         self.connection = connection
         self.peer: EndpointId = connection.peer
-        # True once we have ended our streams; the connection is closed when the peer acknowledges that.
+        # True once we have ended our streams. We close the connection when all our data is acknowledged.
         self.is_finishing = False
         self.slow_since: float | None = None
         self.heard_at = anyio.current_time()  # Monotonic time at which stream data last arrived.
@@ -141,7 +141,7 @@ class GossipLink:
         self.haste = Haste()
         self.dropped = 0
         self.has_said_hello = False  # True once we have sent our capabilities on this connection.
-        self.has_heard_hello = False  # True once the peer has sent its capabilities, which only sidecars do.
+        self.has_heard_hello = False  # True once the peer has sent its capabilities; Rust iroh never does.
         self.takes_copies = False  # True if the peer accepts small payloads in place of IHaves.
         self._owner = owner
         self._max_message_bytes = max_message_bytes
@@ -157,12 +157,12 @@ class GossipLink:
         self._goodbyes: set[int] = set()
         self._outgoing: dict[TopicId, _Outgoing] = {}
         self._batches: dict[TopicId, _FrameBatch] = {}
-        # Our sent messages that await a QUIC ACK. Each entry is (stream id, offset that the ACK must reach,
-        # tracker to notify).
+        # Sent messages that await a QUIC ACK, as (stream id, end offset of the write, receipt to update).
         self._unacked: list[tuple[int, int, Receipt]] = []
-        # The limit on unacknowledged bytes. ``_write`` adds room for one message of the maximum size.
+        # Limit on queued and unacknowledged bytes. When we first write to a topic, the limit grows to at
+        # least MAX_BACKLOG_BYTES plus the topic's maximum message size.
         self._max_backlog_bytes = MAX_BACKLOG_BYTES
-        # The number of bytes that were unacknowledged when the current batch of frames began.
+        # Cached count of unacknowledged bytes, refreshed when we queue the first frame after a flush.
         self._backlog_bytes = 0
         self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
         # We may write this many more bytes to QUIC. Further payloads are queued until bandwidth is free.
@@ -183,8 +183,8 @@ class GossipLink:
     ) -> None:
         """Queue one frame for the next ``flush``.
 
-        While the send window or the upload cap is exhausted, payloads wait and control frames overtake them.
-        Our own payloads have priority over forwarded ones. Payloads are dropped when the backlog is full.
+        While bandwidth is short, payloads wait and control frames overtake them. Our own payloads go before
+        other peers' payloads. If too many bytes are queued or unacknowledged, we drop payloads.
 
         ``passed_on`` is (message id, hop count) of a forwarded payload. ``is_last`` ends the stream after
         this frame. ``receipts`` are notified when the peer acknowledges the frame.
@@ -231,8 +231,8 @@ class GossipLink:
     def flush(self, now: float) -> None:
         """Write the queued frames, with one write per topic.
 
-        A new stream's header is written together with its first frame. The header must not be delayed,
-        because a Rust iroh node reads no other stream while it waits for one.
+        We write a new stream's header together with its first frame. The header must not be delayed, because
+        a Rust iroh node stops reading all other streams until the header arrives.
         """
         window = self._window
         if now >= window.late_at:
@@ -299,7 +299,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Move our own waiting payloads for the topic into the last write before the stream ends."""
+        """Add our own delayed payloads to the topic's next write. Call this before ending the stream."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 
@@ -393,9 +393,10 @@ class GossipLink:
             self._ended(stream_id)
 
     def return_credit(self, now: float) -> None:
-        """Process buffered frames and return flow control credit, as far as the peer's rate allows."""
+        """Process buffered frames and grant flow control credit, within our rate limit for the peer."""
         if self._has_left:
-            # The peer has closed. Drain one batch per event loop iteration, so as not to starve other peers.
+            # The peer has disconnected. Process only some of its buffered frames per event loop iteration, so
+            # that other peers do not starve.
             self._take_early(now)
             self._owner.cancel_credit(self)
             if self._early:
@@ -434,11 +435,11 @@ class GossipLink:
                 return
 
     def progressed(self, connection: Connection) -> None:
-        """On a QUIC acknowledgement, update the send window and receipts, then send waiting payloads."""
+        """Handle a QUIC ACK: update the send window, mark messages as acknowledged, and resume sending."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # QUIC forgets finished streams, so we may never see the ACK for ``offset``. If that wait is
-            # blocking our sends, an empty send backlog counts as the ACK.
+            # ``acked`` may never reach ``offset``, because it returns 0 for streams that ended long ago. To
+            # avoid a stall, also reopen a closed send window once all our data is acknowledged.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)

@@ -13,8 +13,8 @@ from kukuri_sidecar.wire.ids import MessageId, TopicId
 
 # A forwarded payload is dropped after waiting this long; the peer can get it elsewhere or request it.
 MAX_PASSING_WAIT_S = 2.0
-# We tell the application to slow down once its payloads have been queued for this long. The value is well
-# above 1 s, because a busy CPU alone can cause a 1 s delay.
+# We tell the application to slow down once a payload that it published has waited this long. The value is
+# well above 1 s, because a busy CPU alone can cause a 1 s delay.
 LATE_S = 3.0
 
 
@@ -48,8 +48,8 @@ class HeldPayloads:
 
     def __init__(self, counters: HeldCounters) -> None:
         self.size = 0
-        # Forwarded payloads that we dropped. The caller drains this list and sends the peer their ids
-        # (IHave), so that the peer can still request them.
+        # Payloads that we dropped instead of forwarding. The caller drains this list and sends their ids in
+        # an IHave, so that the peer can still request them.
         self.dropped: list[HeldPayload] = []
         self._counters = counters
         self._own: _Queues = {}
@@ -83,7 +83,7 @@ class HeldPayloads:
         return list(own)
 
     def make_room(self, size: int) -> int:
-        """Drop forwarded payloads until ``size`` bytes are free or none is left; return the freed bytes."""
+        """Try to free ``size`` bytes by dropping other peers' payloads; return the number of bytes freed."""
         before = self.size
         while self._passing and before - self.size < size:
             self._drop(self._next(self._passing))

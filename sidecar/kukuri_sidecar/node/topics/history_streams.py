@@ -22,7 +22,7 @@ HISTORY_STREAM = TopicId(b"kukuri-sidecar/history/1".ljust(32, b"\0"))
 HISTORY_FRAME_BYTES = MAX_KEPT_ENVELOPE_BYTES + 64
 # We send each peer past messages at up to this rate, which is a tenth of a peer's default receive limit.
 FRAMES_PER_S = 100.0
-# We pause sending past messages while a connection has this many unacknowledged bytes.
+# We pause the transfer of message history while a connection has this many unacknowledged bytes.
 BUSY_BYTES = 32 * 1024
 
 
@@ -37,7 +37,7 @@ class HistoryListener(Protocol):
 
 
 class HistoryStreams:
-    """Carries the frames that sync past messages. ``listener`` is None until a topic enables history."""
+    """Exchanges message history with peers. ``listener`` is None until a topic enables history."""
 
     def __init__(self, links: Links, bandwidth: Bandwidth, may_offer: Callable[[EndpointId], bool]) -> None:
         self.listener: HistoryListener | None = None
@@ -47,7 +47,7 @@ class HistoryStreams:
         self._rates: WeakKeyDictionary[GossipLink, TokenBucket] = WeakKeyDictionary()
 
     def take_turn(self, peer: EndpointId) -> bool:
-        """Return True and take a rate limit token if a history frame may be sent to the peer now."""
+        """Return whether we may send the peer more message history now; if so, take a rate limit token."""
         link, now = self._links.get(peer), anyio.current_time()
         if link is None or link.held.size or link.connection.backlog() >= BUSY_BYTES:
             return False

@@ -47,8 +47,8 @@ def describe(
 ) -> TopicStatus:
     """Return the topic's entry for ``topic.list``.
 
-    ``paths`` holds the kinds of network path to its neighbours. ``bootstrap`` lists the bootstrap peers that
-    the application gave.
+    ``paths`` says how we reach the topic's neighbours, for example directly or by relay. ``bootstrap`` lists
+    the bootstrap peers that the application supplied.
     """
     supervisor = topic.join
     return TopicStatus(

@@ -1,6 +1,6 @@
 """Schedules join attempts: decides which peers get a gossip Join, and when, until a topic has a neighbour.
 
-This module sends nothing itself. ``topics.topics`` passes its decisions to the gossip state machine.
+This module does no I/O. The caller sends the Joins.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 # Each topic remembers this many peers to join through: 64 bootstrap peers plus 64 discovered peers.
 MAX_CANDIDATES = 128
-# Each attempt to join a topic sends a gossip Join to this many peers, as the kukuri app does.
+# Each attempt to join a topic sends a gossip Join to this many peers.
 CANDIDATES_PER_ATTEMPT = 4
 # A join attempt needs a timeout, because a Rust node that is not in the topic never answers a Join.
 ATTEMPT_TIMEOUT_S = 5.0
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 64.0
-# Finding a candidate or losing the last neighbour triggers an immediate join attempt. Remote peers can cause
-# both events, so these attempts are rate-limited.
+# We try to join a topic immediately when we discover a possible member or lose our last neighbour. Remote
+# peers can cause both events, so these attempts are rate-limited.
 HURRY_PER_S = 1.0
 # Burst size of the rate limit on immediate join attempts.
 HURRY_BURST = 4.0
@@ -36,8 +36,8 @@ class JoinSupervisor:
     otherwise. Call ``on_deadline`` at ``deadline``. Times are monotonic seconds.
 
     Each attempt sends a Join to a few candidates. It fails after 5 s, or as soon as all of them prove
-    unreachable. Failed attempts are retried with exponential backoff. New candidates get extra Joins outside
-    this schedule, so fake candidates can neither delay nor speed up the retries.
+    unreachable. We retry with exponential backoff. An additional candidate gets a Join immediately but does
+    not reset the backoff. Otherwise an attacker could control our retries by announcing fake peers.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -77,11 +77,11 @@ class JoinSupervisor:
         return None if self.neighbors or self._is_trying else self.deadline
 
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
-        """Add join candidates and return those that are new.
+        """Add peers to the set of join candidates, and return those that are new.
 
-        If the topic has no neighbour, new candidates get a Join at once. ``by_host`` marks peers that the
-        application supplied. These get a Join even if they are not new, and they are evicted after discovered
-        peers.
+        If the topic has no neighbour, new candidates get a Join immediately. ``by_host`` marks peers that the
+        application supplied, which get a Join even if they are not new. When the set is full, we keep these
+        peers in preference to discovered peers.
         """
         had_none = not self._candidates
         fresh = []
@@ -134,7 +134,7 @@ class JoinSupervisor:
             self._until = now
 
     def unreachable(self, peer: EndpointId, now: float) -> None:
-        """Record a failed dial. The join attempt ends early if all its peers are unreachable."""
+        """Record a failed dial. End the current join attempt if every peer that we tried is unreachable."""
         if self._is_trying and peer in self._asked:
             self._asked.discard(peer)
             if not self._asked:
@@ -185,9 +185,9 @@ class JoinSupervisor:
         self._until = now + backoff(self._failures, self._rng, least_s=RETRY_MIN_S, most_s=RETRY_MAX_S)
 
     def _make_room(self) -> None:
-        """If the candidate set is full, evict its oldest entry.
+        """Evict one candidate if the set is full.
 
-        Discovered peers are evicted first, then peers that the host application supplied, then neighbours.
+        Evict the oldest discovered peer, or else the oldest bootstrap peer, or else the oldest neighbour.
         """
         if len(self._candidates) < MAX_CANDIDATES:
             return

@@ -1,7 +1,6 @@
-"""Detects broken connections that look alive, and peers that stopped reading.
+"""Closes connections that look alive although the peer has stopped sending or reading.
 
-Such connections are closed. If the connection was broken, the peer is then sent a new Join, which opens a
-fresh connection.
+If the peer has stopped sending, we then reconnect and send it a new gossip Join.
 """
 
 from __future__ import annotations
@@ -18,8 +17,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
-# A neighbour must answer our probe within this time. SILENCE_S + ANSWER_S equals the 15 s after which our
-# QUIC layer declares a peer dead.
+# A neighbour must answer our probe within this time. SILENCE_S + ANSWER_S matches our QUIC timeout of 15 s.
 ANSWER_S = 5.0
 # After closing a broken connection, we wait this long before sending the peer a new gossip Join. The peer
 # must see the close first.
@@ -41,7 +39,7 @@ class Neighborhood(Protocol):
 
 
 class LinkWatch:
-    """Runs the timers that detect silent, half-broken and slow gossip connections."""
+    """Runs the timers that detect when a gossip peer stops sending or reads too slowly."""
 
     def __init__(self, links: Links, timer_queue: TimerQueue, swarm: Neighborhood) -> None:
         self._links = links
@@ -51,8 +49,8 @@ class LinkWatch:
     def quiet(self, link: GossipLink) -> None:
         """Close the connection if the peer has no open stream after ``MUTE_TIMEOUT_S``.
 
-        A connection that has been replaced is closed once idle, even with open streams. This is needed
-        because a Rust iroh node never ends the streams of an old connection.
+        If both sides have moved to a newer connection, close this one once it is idle, even with open
+        streams. A Rust iroh node never ends the streams of an old connection.
         """
 
         def judge(now: float) -> None:
@@ -73,9 +71,10 @@ class LinkWatch:
     def probe_when_silent(self, peer: EndpointId, since: float) -> None:
         """Probe a neighbour that stays silent after ``since``, and reconnect if it does not answer.
 
-        A Rust iroh node's send loop exits on an oversize message. The node keeps its streams open and still
-        acknowledges our data, so silence is the only symptom. The probe is a HyParView Shuffle with TTL 0,
-        which every node answers. Sidecars do not have this bug and are not probed.
+        This works around a bug in Rust iroh: an oversize message kills the node's send loop. The node keeps
+        its streams open and still acknowledges our data, so silence is the only symptom. The probe is a
+        HyParView Shuffle with TTL 0, which every node answers. Peers that run our implementation need no
+        probe.
         """
 
         def ask(now: float) -> None:

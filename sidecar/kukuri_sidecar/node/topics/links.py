@@ -18,7 +18,7 @@ class Links:
     def __init__(self, own_id: EndpointId) -> None:
         self._own_id = own_id
         self._written: dict[EndpointId, GossipLink] = {}
-        # Maps each peer to its receive-only links, oldest first.
+        # Each peer's duplicate connections, oldest first. We still read from them but do not write to them.
         self._spares: dict[EndpointId, list[GossipLink]] = {}
 
     @property
@@ -28,7 +28,7 @@ class Links:
 
     @property
     def written(self) -> tuple[GossipLink, ...]:
-        """The links to send on, one per peer."""
+        """The connections that we write to, one per peer."""
         return tuple(self._written.values())
 
     def get(self, peer: EndpointId) -> GossipLink | None:
@@ -54,9 +54,10 @@ class Links:
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Add a connection. We send on only one connection per peer, so a second makes one receive-only.
+        """Add a connection; return None if it is our only connection to the peer.
 
-        Returns the connection that has become receive-only, or None if ``link`` is the peer's first.
+        If the peer is already connected, choose either the old or the new connection for sending. Return the
+        other connection, which becomes receive-only.
         """
         older = self._written.get(link.peer)
         if older is None:

@@ -16,13 +16,12 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, MAX_AHEAD_MS, Mode
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_QUEUED_MESSAGES = 64  # This many messages may wait in each topic that has no neighbour.
+MAX_QUEUED_MESSAGES = 64  # Limit on messages that wait for a neighbour, per topic.
 MAX_OPEN_RECEIPTS = 1024  # Limit on published messages that await acknowledgement, over all topics.
 # We wait this long for a message to be acknowledged. The message then leaves our gossip cache, so neighbours
 # can no longer fetch it.
 RECEIPT_TIMEOUT_S = 30.0
-# We report a message as ``acked`` once this many neighbours have acknowledged it. If we sent the message to
-# fewer neighbours, all of them must acknowledge it.
+# We report a message as ``acked`` once this many neighbours, or all its recipients, have acknowledged it.
 CONFIRM_NEIGHBORS = 2
 
 
@@ -37,7 +36,7 @@ class PeerClocks(Protocol):
 
 
 def signed_at_ms(mode: Mode, content: bytes) -> int | None:
-    """Return the timestamp of a signed message, or None if receivers treat the message as unsigned."""
+    """Return the timestamp of a signed message; None if it is unsigned or malformed, or ``mode`` is RAW."""
     try:
         envelope = None if mode is Mode.RAW else parse_envelope(content)
     except DecodeError:
@@ -48,8 +47,9 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
 class Receipt(Struct, eq=False):
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
-    ``signed_ms`` is the message's timestamp, or None if the message is unsigned. A neighbour with too much
-    clock skew will reject that timestamp, so we count the neighbour in ``refused_by``, not ``acked_by``.
+    ``signed_ms`` is the message's timestamp, or None if the message is unsigned. From each neighbour's clock,
+    we predict whether it will reject that timestamp. If so, its ACK counts in ``refused_by`` instead of
+    ``acked_by``.
     """
 
     on_change: Callable[[Receipt], None]

@@ -57,7 +57,7 @@ class Publisher:
         self._envelopes = envelopes
         self._instants = instants
         self._rate = _publish_rate(config)
-        # All signed topics share one bucket, because receivers limit each author across topics.
+        # All topics share this bucket, because receivers rate-limit the total of an author's signed messages.
         self._sign_rate = TokenBucket(AUTHOR_PER_S, OWN_BURST)
 
     def configure(self, config: Config) -> None:
@@ -104,11 +104,11 @@ class Publisher:
                     f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
                 )
         self._check_rate(is_signed or is_repeat, now)
-        # All checks must come before signing. Signing uses up a sequence number, so a later failure would
-        # leave a gap.
+        # All checks must come before signing, which uses up a sequence number. If we failed after signing,
+        # receivers would wait for the missing number.
         content = payload
-        # Peers would drop a repeated payload as a duplicate, so we sign it to get a new message id. Without
-        # neighbours, we postpone that signature so that its timestamp is fresh when we send.
+        # Signing adds a sequence number, so peers do not drop a repeated payload as a duplicate. If the
+        # repeat must be queued, ``send_queue`` signs it later, so that its timestamp is fresh.
         if is_signed or (is_repeat and topic.join.neighbors):
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
             name = message_id(content)
@@ -126,10 +126,10 @@ class Publisher:
         return Published(name, "queued", 0)
 
     def send_queue(self, topic: JoinedTopic, now: float) -> None:
-        """Send the messages that waited for a first neighbour.
+        """Send the messages that were queued while the topic had no neighbour.
 
-        The ``topic.published`` event uses the id that ``publish`` returned, even if signing the message here
-        changes its id on the wire.
+        We sign repeated payloads here, which changes their message id (a hash of the bytes sent). The
+        ``topic.published`` event still uses the id that ``publish`` returned.
         """
         if not topic.queue:
             return
@@ -177,7 +177,10 @@ class Publisher:
 
 
 def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
-    """Return advice for the DuplicateMessage error, or None if signing can make the payload unique."""
+    """Return advice for the DuplicateMessage error, or None if we can send the repeated payload.
+
+    To send a repeat, we must wrap it in a signed envelope, whose sequence number makes it unique.
+    """
     if topic.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"
     if len(payload) > topic.max_signed_bytes:

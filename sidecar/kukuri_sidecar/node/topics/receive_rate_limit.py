@@ -6,10 +6,10 @@ import math
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-SLACK = 1.25  # Headroom on the message rate, so that a peer publishing at the default limit is never slowed.
-# We process received frames in batches of at most this fraction of the per-second message limit.
+SLACK = 1.25  # Headroom on the receive limit, so that we never throttle a publisher with default settings.
+# Sets the batch size for received frames: a limit of 1,000 messages per second gives batches of up to 100.
 PORTION = 0.1
-PORTION_S = 1.0  # During a long wait, withheld flow control credit is returned in steps at this interval.
+PORTION_S = 1.0  # While we throttle a peer, we grant it some flow control credit at this interval.
 
 
 class ReceiveRateLimit:

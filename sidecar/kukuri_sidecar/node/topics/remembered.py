@@ -26,8 +26,8 @@ class RememberedPlan(Struct, frozen=True):
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    # The third method of finding topic members, if any. It is stored apart from ``schemes``, because older
-    # versions cannot load a list of more than two.
+    # Older versions reject more than two entries in ``schemes``, so we save the third entry here. When
+    # loading, we also accept three entries in ``schemes``.
     third_scheme: Scheme | None = None
 
     def __repr__(self) -> str:

@@ -86,11 +86,11 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 # Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
 FINISH_TIMEOUT_S = 5.0
-# A peer is flooding if it sends more than this multiple of its rate limit. The value must stay below 1.25,
-# because flow control lets no peer exceed 1.25 times its limit.
+# A peer is flooding if it sends more than this multiple of its nominal message rate. We throttle peers at
+# 1.25 times that rate, so a threshold of 1.25 or more would never trigger.
 FLOOD = 1.1
-# Flooding is measured over intervals of this length. It is just under a second because a throttled peer gets
-# flow control credit once a second.
+# Minimum interval between flood checks. A throttled peer sends a burst about once a second. The interval is a
+# little shorter, so that a burst that arrives slightly early still triggers a check.
 HASTE_S = 0.9
 # We read at most this many peers from a membership message. iroh-gossip lists 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
@@ -228,7 +228,7 @@ class Swarm:
         return link.takes_copies or any(spare.takes_copies for spare in self._links.spares(peer))
 
     def is_behind(self, peer: EndpointId) -> bool:
-        """Return whether the peer receives more slowly than we send, which delays or drops payloads."""
+        """Return whether the peer cannot keep up with the payloads that we send."""
         link = self._links.get(peer)
         return link is not None and link.is_behind
 
@@ -256,7 +256,7 @@ class Swarm:
             spare.finish()
             self._watch.quiet(spare)
         for item in self._waiting.take(connection.peer):
-            # These frames were queued during the dial. The peer has no other link, so send them here.
+            # Send the frames that we queued while we had no connection to the peer.
             self._queue(link, item)
         self._flush(now)
         self._watch.probe_when_silent(link.peer, now)
@@ -308,12 +308,13 @@ class Swarm:
         if link.is_too_fast:
             self._blame_for_haste(link, len(bodies))
         self._pump()
-        # Only neighbours may offer past messages, so handle the offer after any Join in these frames.
+        # Handle the peer's offer of message history last. We accept offers only from neighbours, and a Join
+        # in these frames may have just made the peer a neighbour.
         if offers_history and self.history.listener and self._announces:
             self.history.listener.offered(link.peer, topic_id)
 
     def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
-        """Report oversize frames. The peer is not penalized, as it may have joined with a higher limit."""
+        """Report oversize frames. Do not penalize the peer, whose size limit may be higher than ours."""
         if self.direct and topic_id == DIRECT_STREAM:
             self.direct.received(link, frames)
             return
@@ -356,11 +357,15 @@ class Swarm:
         self._pump()
 
     def await_turn(self, link: GossipLink) -> None:
-        """Queue a link that the upload cap blocks. Queued links send in round-robin order."""
+        """Queue the link until the upload rate limit lets it send. Queued links take turns."""
         self._turns.wait(link)
 
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Start the link's idle timeout, unless the peer sent a Disconnect and we still send on the link."""
+        """Start an idle timeout, because the peer has ended its last stream on the link.
+
+        A peer that sent a Disconnect (``is_polite``) is expected to go silent, so we skip the timeout.
+        Duplicate connections always get the timeout.
+        """
         if not is_polite or self._links.is_spare(link):
             self._watch.quiet(link)
 
@@ -404,11 +409,11 @@ class Swarm:
     # --- running the gossip state machine and applying its output --------------------------------------
 
     def _pump(self) -> None:
-        """Run the gossip state machine on all queued events, apply its output, then flush the links."""
+        """Run the gossip state machine on all queued events, apply its output, then send pending frames."""
         if self._is_pumping:
             return
         self._is_pumping = True
-        now = anyio.current_time()  # Read the clock once, so that gossip never sees time go backwards.
+        now = anyio.current_time()  # All events and timers in this run see the same time.
         core, inbox = self._core, self._inbox
         try:
             while True:
@@ -552,7 +557,7 @@ class Swarm:
             self._queue(link, Frame(topic_id, hello, is_payload=False, is_last=False))
 
     def _hear_hello(self, link: GossipLink, body: bytes) -> Capability:
-        """Store and return the peer's capabilities, which sidecars append to an empty IHave message."""
+        """Store and return the peer's capabilities, which arrive as the trailer of an empty IHave message."""
         capabilities = self._recognise(link.peer, decode_with_trailer(body)[1])
         if capabilities is None:
             return Capability(0)

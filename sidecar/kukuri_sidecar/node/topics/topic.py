@@ -24,7 +24,7 @@ class TopicTotals(Struct):
     """Counters of all topics for ``metrics.get``; they only grow."""
 
     joins: int = 0
-    delivered: int = 0  # Counts the messages delivered to the host application.
+    delivered: int = 0  # Messages delivered to the application.
     limited: int = 0  # Publish calls that were refused with ``RateLimited``.
     last_received_ms: int | None = None  # Unix time at which the last message was received.
 
@@ -53,15 +53,15 @@ class JoinedTopic(Struct, dict=True):
     has_reported_size: bool = False
     # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # Tracks the acknowledgements of queued duplicate payloads. We sign a duplicate to give it a new message
-    # id, and that new id is the key.
+    # Tracks the acknowledgements of repeated payloads that we sent from the queue. Each repeat gets a new
+    # message id so that peers do not drop it, and this dict is indexed by the new id.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
-    # Hashes of the latest delivered messages, for our distributed-topic-tracker record in the DHT. None until
-    # the topic uses that tracker.
+    # Hashes of the latest delivered messages, which we publish in our DHT membership record. None until the
+    # topic needs such a record.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # The (earliest, latest) timestamps of the signed messages that we delivered without storing them, or None
-    # if there were none. We use the range to skip these messages when a neighbour resends them.
+    # The (earliest, latest) timestamps of the signed messages that we delivered while history was disabled,
+    # or None. We use the range to avoid delivering them again when we fetch a neighbour's history.
     unrecorded_ms: tuple[int, int] | None = None
 
     @cached_property

@@ -49,7 +49,7 @@ from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
-# We keep this many recent message hashes per topic. A distributed-topic-tracker record holds no more.
+# Number of recent message hashes kept per topic. Our DHT membership record has room for this many.
 LATEST_MESSAGES = 5
 # A topic with fewer neighbours than this sends a Join to every newly discovered topic member.
 FEW_NEIGHBORS = 3
@@ -82,7 +82,7 @@ class Joined(Struct, frozen=True):
 
 
 class Topics(Service):
-    """Manages all of the node's topics. Use it only from the event loop. No method waits for the network."""
+    """Manages all of the node's topics. Use it only from the event loop. It never waits for the network."""
 
     def __init__(
         self,
@@ -92,7 +92,11 @@ class Topics(Service):
         carried: Callable[[], tuple[int, int]],
         rendezvous: Rendezvous | None = None,
     ) -> None:
-        """``own_data`` returns our encoded addresses; ``carried`` returns the bytes sent and received."""
+        """Create the service.
+
+        ``own_data`` returns our encoded addresses. ``carried`` returns the node's traffic totals as (bytes
+        sent, bytes received).
+        """
         own_id, config, timer_queue = peers.own_id, context.config, context.timer_queue
         emit, rng, wall_ms = context.emit, context.rng, context.wall_ms
         envelopes = Envelopes(context.secret, rng, wall_ms)
@@ -127,7 +131,7 @@ class Topics(Service):
         self.is_flushed = False
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Give our addresses to gossip. All later work runs in timer and connection callbacks."""
+        """Pass our addresses to the gossip state machine. All later work runs in callbacks."""
         self.swarm.handle(SetOwnData(self._own_data()))
         task_status.started()
 
@@ -144,8 +148,8 @@ class Topics(Service):
     async def join(self, request: JoinRequest) -> Joined:
         """Join a topic, resume a paused topic, or add peers to a joined topic; never waits for the network.
 
-        Raises ModeMismatch if the topic is already joined with a different mode or message size. Raises
-        LimitReached if the join would exceed ``limits.topics``.
+        Raises ModeMismatch if the topic is already joined with a different signing mode or message size
+        limit. Raises LimitReached if the join would exceed ``limits.topics``.
         """
         now = anyio.current_time()
         if request.topic_id in self._paused:
@@ -174,9 +178,10 @@ class Topics(Service):
         return Joined(topic.topic_id, topic.join.state, topic.mode, topic.max_payload_bytes, created)
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration; every topic sends a Join to new bootstrap peers at once.
+        """Apply a changed configuration, and immediately send Joins to any new bootstrap peers.
 
-        Joined topics keep their mode and message size, and stay joined even if the topic limit is lowered.
+        Joined topics keep their signing mode and message size limit. They stay joined even if the limit on
+        the number of topics is lowered.
         """
         before, self._config = self._config, config
         known, self._bootstrap = self._bootstrap, bootstrap_peers(config)
@@ -224,7 +229,7 @@ class Topics(Service):
 
         Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (if ``queue`` is False),
         RateLimited (we publish too fast or all neighbours are congested), LimitReached (too many messages are
-        pending) or DuplicateMessage (a repeated payload cannot be signed).
+        pending) or DuplicateMessage (peers would drop the payload because they have seen it recently).
         """
         return self._publisher.publish(
             self._require(topic_id),
@@ -298,7 +303,7 @@ class Topics(Service):
         return tuple(len(topic.queue) for topic in self._topics.values())
 
     def remembered(self, *, all_of_them: bool = False) -> Sequence[RememberedTopic]:
-        """Return the topics to restore after a restart; by default only those joined with ``remember``."""
+        """Return the topics to restore after a restart, or every topic if ``all_of_them`` is True."""
         return [
             RememberedTopic(
                 topic_id=topic.topic_id.hex(),
@@ -341,7 +346,7 @@ class Topics(Service):
         return topic.max_message_bytes if topic else None
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
-        """Return the receipts that track acknowledgements of a message that is about to be sent."""
+        """Return the ``Receipt`` objects to notify when a peer acknowledges this message."""
         topic = self._topics.get(topic_id)
         if topic is not None and message_id in topic.repeat_receipts:
             return (topic.repeat_receipts[message_id],)
@@ -388,14 +393,14 @@ class Topics(Service):
         self._deliveries.too_large(topic_id, peer, size)
 
     def linked(self, peer: EndpointId) -> None:
-        """Try to join every topic that has no neighbour through this newly connected peer."""
+        """For each topic that has no neighbour, schedule a Join to this newly connected peer."""
         now = anyio.current_time()
         for topic in self._topics.values():
             if not topic.join.neighbors and topic.join.add([peer], now):
                 self._book_attempt(topic)
 
     def restart_history(self, peer: EndpointId) -> None:
-        """Restart the history exchange with the peer in every topic where it is our neighbour."""
+        """Restart the sync of stored messages with the peer, in every topic where it is our neighbour."""
         for topic_id, recorder in self._recorders.items():
             if self.knows(topic_id, peer):
                 recorder.neighbor_up(peer)
@@ -453,7 +458,10 @@ class Topics(Service):
         return topic
 
     def _extend(self, topic: JoinedTopic, hints: Sequence[PeerHint], now: float) -> None:
-        """Add bootstrap peers as join candidates. New peers get a Join even if we have neighbours."""
+        """Add bootstrap peers to the topic's join candidates.
+
+        A peer that was not yet a candidate gets a Join even if we already have neighbours.
+        """
         for hint in hints:
             self._peers.learn(hint, "bootstrap")
         wanted = [hint.endpoint_id for hint in hints if hint.endpoint_id != self._own_id]
@@ -462,7 +470,7 @@ class Topics(Service):
             self.swarm.handle(JoinTopic(topic.topic_id, tuple(fresh)))
 
     async def _resume(self, paused: JoinedTopic, request: JoinRequest) -> Joined:
-        """Join a paused topic again with its settings, candidates and counters."""
+        """Rejoin a topic that we left temporarily, restoring its settings, known peers and counters."""
         request = replace(
             request,
             name=paused.name or request.name,

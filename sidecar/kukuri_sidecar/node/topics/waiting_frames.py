@@ -44,7 +44,7 @@ class WaitingFrames:
         return self._frames.pop(peer, ())
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return (current usage, limit) for each limit's name, taking the peer with the fullest queue."""
+        """Return a dict that maps the name of each limit to (highest usage of any peer, limit)."""
         waiting = self._frames.values()
         return {
             "waiting_frames": (max(map(len, waiting), default=0), MAX_WAITING_FRAMES),

@@ -53,6 +53,9 @@ class AddressVote:
         return before != (self.host, self.port)
 
     def settle(self, addr: SocketAddr) -> None:
-        """Adopt ``addr``, confirmed outside the DHT, as our public address. Later votes can override it."""
+        """Adopt ``addr``, which was confirmed outside the DHT, as our public address.
+
+        The address can change again if enough DHT nodes later report a different one.
+        """
         self._votes.clear()
         self.host, self.port = addr

@@ -63,7 +63,7 @@ class Asked(Struct):
 
 
 class Wrote(Struct):
-    """Tags an outgoing put or announce with the look-up and the write that it belongs to."""
+    """Context of a put or announce query: the overall operation, and the state of the write to one node."""
 
     operation: Operation
     write: Write
@@ -184,7 +184,7 @@ class DhtClient:
     # --- handling responses and query timeouts ---------------------------------------------------------
 
     def answered(self, transaction: Transaction, response: krpc.Response, now: float) -> None:
-        """Pass the response to one of our queries on to the routing table and the look-up that sent it.
+        """Handle a response: update the routing table and advance the look-up that sent the query.
 
         The caller must already have removed ``transaction`` from ``inflight``.
         """
@@ -207,7 +207,7 @@ class DhtClient:
         self._feed_starved(now)
 
     def refused(self, transaction: Transaction, error: krpc.Error, now: float) -> None:
-        """Tell the look-up that sent a query that the node replied with a KRPC error.
+        """Handle a KRPC error reply: mark the query as failed and advance its look-up.
 
         The caller must already have removed ``transaction`` from ``inflight``.
         """
@@ -273,15 +273,16 @@ class DhtClient:
             self._ask_for_nodes(operation, candidate, info, now)
         writes = operation.writes
         if writes is not None and candidate not in writes and candidate in lookup.chosen():
-            # This node answered late, but is close enough to the target to get the write too.
+            # We have already begun to put or announce. This node answered late but is among the closest to
+            # the target, so include it.
             self._add_write(operation, candidate)
         self._advance(operation, now)
 
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
-        """Send ``find_node`` to a node that returned an item but no node list, if it is the closest so far.
+        """Send ``find_node`` to a node that returned an item but no node list.
 
-        A node running our implementation omits the list if the response would exceed its amplification limit.
-        The look-up does not wait for the ``find_node`` response.
+        Our implementation omits the list if the response would exceed its amplification limit. We ask only
+        the closest node found so far, and the look-up does not wait for the response.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
@@ -403,7 +404,8 @@ class DhtClient:
     def _claim(self, host: str, now: float) -> float:
         """Return the earliest time at which ``host`` may be queried.
 
-        If the result is ``now``, the query has been charged to the send limits and the caller must send it.
+        If the result is ``now``, the caller must send a query, because the rate limiter has already counted
+        it.
         """
         busy, remembered = self.inflight.active + self._claimed, len(self.inflight) + self._claimed
         if busy >= self.config.max_in_flight or remembered >= MAX_TRANSACTIONS:

@@ -11,7 +11,7 @@ from kukuri_sidecar.wire.ids import Target
 MAX_TARGETS = 64
 # Maximum number of nodes cached for one target.
 MAX_NODES = 20
-# Entries last just over an hour, so that they are still cached when we republish an item every hour.
+# We cache a target's closest nodes for just over an hour, so that hourly republishing can reuse them.
 KEEP_S = 4_000.0
 
 

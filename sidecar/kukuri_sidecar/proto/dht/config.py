@@ -26,7 +26,7 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     announce_copies: int = 8
     """Number of nodes that an announce is sent to, as in libtorrent."""
     spread_regions: int = 12
-    """A put tries to reach nodes in at least this many different /6 networks, as a defence against Sybils."""
+    """To resist Sybils, a put tries to reach nodes in this many large address blocks (IPv4 /6, IPv6 /32)."""
     max_copies: int = 32
     """Maximum number of nodes that receive one write. We add replicas up to this limit to resist Sybils."""
     one_per_network: bool = True
@@ -45,7 +45,7 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     host_per_s: int = 5
     host_per_10_s: int = 40
 
-    # These limit our answers to other nodes, to protect against overload and amplification attacks.
+    # Limits on answering other nodes' queries. They protect against overload and amplification attacks.
     serve_bytes_per_s: float = 8_000.0
     host_queries_per_10_s: int = 50
     block_s: float = 300.0
@@ -54,8 +54,8 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     max_datagram_bytes: int = 1_200
     """Maximum size of the answers that we send.
 
-    Puts are exempt because they cannot be shortened. The largest possible put has 1,416 bytes and is
-    fragmented on paths with a small MTU, but the items that we publish have at most 500 bytes.
+    Our queries have no such limit, because a put query cannot be shortened. A put can reach 1,416 bytes and
+    be fragmented on paths with a small MTU, but the items that we publish have at most 500 bytes.
     """
 
     # Limits on the data that we store for other nodes; a full store takes 2 MiB.

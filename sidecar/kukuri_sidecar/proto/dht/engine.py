@@ -65,12 +65,12 @@ MAX_BOOTSTRAP_ADDRS = 32
 PARTIAL_WALK_QUESTIONS = 16
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
-# We suspect a Sybil attack if nodes are this many times closer to a target than the network size predicts.
-# Honest nodes are that close in only one of 900 look-ups.
+# We suspect a Sybil attack if the k-th closest node's distance to the target is below 1/UNLIKELY of the
+# expected distance. Without an attack, this happens in only one of 900 look-ups.
 UNLIKELY = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
-# Identifies the look-up of our own node id. Bucket refreshes use the look-up ids below -1.
+# Identifies Kademlia's self look-up. Bucket refreshes use -2, -3 and so on.
 _HOME = LookupId(-1)
 
 
@@ -320,7 +320,7 @@ class Engine:
         self._client.start(LookupId(_HOME - 1 - index), WalkTask(Target(node_id_of(key))), goal, now)
 
     def _reading_goal(self, k: int) -> Goal:
-        """Return the end condition of a read: the ``k`` closest nodes have answered.
+        """Return the end condition of a look-up such as ``get``: the ``k`` closest nodes have answered.
 
         More answers are required if those nodes are implausibly close to the target, as Sybil nodes are.
         """
@@ -329,10 +329,11 @@ class Engine:
         return Goal(k, max_k=config.max_copies, beyond=beyond)
 
     def _storing_goal(self) -> Goal:
-        """Return the end condition of a put's look-up: the ``item_copies`` closest nodes have answered.
+        """Return the end condition of the look-up that precedes a put.
 
-        More answers are required if those nodes are implausibly close to the target or in few networks,
-        because they may be Sybil nodes that would discard the item.
+        The ``item_copies`` closest nodes must answer. We require more answers if those nodes look like
+        Sybils, which might discard the item. Sybils tend to be unusually close to the target or to share
+        address blocks.
         """
         config = self._config
         return Goal(

@@ -1,7 +1,7 @@
 """Inputs and effects of the DHT state machine. The unions ``DhtInput`` and ``DhtEffect`` are its API.
 
-The caller chooses an id for each look-up. All effects of the look-up carry it, and exactly one
-``LookupFinished`` ends it. ``Cancel`` ends a look-up early.
+The caller chooses an id for each look-up, and all effects of the look-up carry that id. Every look-up ends
+with exactly one ``LookupFinished``. ``Cancel`` ends a look-up early.
 """
 
 from __future__ import annotations
@@ -73,9 +73,10 @@ class Datagram(Struct, frozen=True):
 
 
 class GetMutable(Struct, frozen=True):
-    """Find a mutable item. ``ItemFound`` is emitted for each validly signed item that is the newest so far.
+    """Find a mutable item.
 
-    With ``Policy.EVERY`` it is emitted for every distinct item, newer or not.
+    The look-up emits ``ItemFound`` for each validly signed item that is the newest so far. With
+    ``Policy.EVERY``, the look-up reports every distinct item, newer or not.
     """
 
     lookup: LookupId
@@ -134,7 +135,7 @@ class AnnouncePeer(Struct, frozen=True):
     port: int
     implied_port: bool = True
     forwarded: tuple[SocketAddr, ...] = ()
-    """Our external addresses that a router forwards to us.
+    """The external addresses of our NAT port mappings.
 
     For each DHT node we pick the first address with the node's IP version and scope (public or private). We
     announce that address's port instead of our source port.
@@ -157,7 +158,8 @@ class Cancel(Struct, frozen=True):
 class AddNodes(Struct, frozen=True):
     """Add the addresses of DHT nodes to query.
 
-    They come from resolving the bootstrap host names, or from our DHT node for the other IP version.
+    Some addresses come from resolving the bootstrap host names. We also run separate IPv4 and IPv6 DHT nodes,
+    which pass addresses to each other.
     """
 
     addrs: tuple[SocketAddr, ...]

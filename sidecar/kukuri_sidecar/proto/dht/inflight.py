@@ -66,7 +66,7 @@ class InFlight:
 
     @property
     def active(self) -> int:
-        """Number of unanswered queries that have not yet passed their first, short timeout."""
+        """Number of unanswered queries that are not yet overdue, judging by the estimated RTT."""
         return self._active
 
     def open(self, to: SocketAddr, expected: NodeInfo | None, purpose: object, now: float) -> Transaction:

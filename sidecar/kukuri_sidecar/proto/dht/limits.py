@@ -49,7 +49,7 @@ class SendLimits:
         return max(self._host_at(host, now), now + wait_s)
 
     def count_query(self, host: str, now: float) -> None:
-        """Charge a query to ``host`` against the rate limits. Check ``query_at`` first."""
+        """Record that we are sending ``host`` a query. Call ``query_at`` first to check the rate limits."""
         self._bucket.take(now)
         self._count(host, now)
 

@@ -1,9 +1,11 @@
 """Kademlia's iterative node look-up: finds the nodes closest to a target.
 
-Candidates are sorted by distance to the target, and the nearest ones are queried first, up to ``alpha`` at a
-time. A query stops counting against ``alpha`` when its node is slow or when nearer candidates turn up, so
-dead nodes cost only the short timeout. The look-up is done when the ``k`` nearest candidates that are neither
-slow nor failed have answered. Late answers of slow nodes still count.
+We query the nearest candidates first, up to ``alpha`` at a time. A node is *slow* if it misses a short,
+RTT-based timeout. Its query then stops counting against ``alpha``, so dead nodes cause little delay. A query
+also stops counting when nearer candidates turn up.
+
+The look-up is done when the ``k`` nearest candidates have answered, ignoring slow and failed nodes. We still
+accept a late answer from a slow node.
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ class Candidate:
         self.depth = depth
         """Number of hops that led to this node."""
         self.network: str | None = None
-        """The node's /24 or /64, to allow one candidate per network; None if that limit does not apply."""
+        """The node's /24 or /64 subnet, or None if the limit of one candidate per subnet does not apply."""
         self.state = QueryState.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
@@ -91,12 +93,13 @@ class Goal:
         self.max_k = max(k, max_k)
         """The look-up always ends once this many of the closest nodes have answered."""
         self.beyond = beyond
-        """The look-up continues until a node at least this XOR distance from the target has answered.
+        """Minimum search radius around the target, as an XOR distance.
 
-        This takes the look-up past Sybil nodes, which cluster very close to the target.
+        The look-up continues until a node at or beyond this radius answers. This takes the look-up past Sybil
+        nodes, which cluster very close to the target.
         """
         self.regions = regions
-        """The look-up continues until nodes in this many different /6 networks have answered."""
+        """The look-up needs answers from this many large address blocks (IPv4 /6, IPv6 /32)."""
         self.only = only
         """If set, the look-up queries this node and no other."""
 
@@ -118,7 +121,7 @@ class Lookup:
         self._goal = goal
         self._one_per_network = one_per_network
         self._order: list[Candidate] = []
-        # XOR distance from the target of each candidate in ``_order``, ascending.
+        # ``_distances[i]`` is the XOR distance between ``_order[i]`` and the target. The list is ascending.
         self._distances: list[int] = []
         self._addrs: dict[SocketAddr, None] = {}
         self._networks: dict[str, Candidate] = {}
@@ -172,13 +175,13 @@ class Lookup:
     def advance(self, alpha: int, claim: Callable[[str], float], now: float) -> list[Candidate]:
         """Return the candidates that the caller must query now, closest first.
 
-        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``, and
-        reserve that query if it is allowed now.
+        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``. If
+        that time is ``now``, ``claim`` must also count the query against the limits.
         """
         chosen: list[Candidate] = []
         answered = under_way = 0
         regions: set[str] = set()
-        blocked = False  # becomes True if a close candidate has yet to answer, so the look-up must go on
+        blocked = False  # True if the look-up still needs an answer from some candidate.
         self.wake_at = inf
         for candidate in self._order:
             state = candidate.state
@@ -232,7 +235,7 @@ class Lookup:
                 self.add(told, depth)
 
     def slowed(self, candidate: Candidate) -> None:
-        """Stop waiting for a candidate that missed the short timeout. A late answer is still accepted."""
+        """Stop waiting for a candidate whose answer is overdue. A late answer is still accepted."""
         if candidate.state is QueryState.ASKED:
             candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.SLOW
 
@@ -252,7 +255,7 @@ class Lookup:
         return [candidate for candidate in self._order if candidate.state is QueryState.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
-        """Return the closest nodes that answered, closest first. The look-up's goal determines how many."""
+        """Return the nodes that answered, closest first, but no more than the look-up needs to finish."""
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:
@@ -268,7 +271,8 @@ class Lookup:
         """Return whether enough of the closest nodes have answered to end the look-up.
 
         Call this for each node that answered, closest first: ``latest`` is the node and ``answered`` is the
-        count so far. The node's address block (IPv4 /6 or IPv6 /32) is collected in ``regions``.
+        count so far. A look-up may require answers from several address blocks (IPv4 /6, IPv6 /32), so
+        ``regions`` accumulates the blocks across calls.
         """
         goal = self._goal
         if goal.regions:

@@ -12,7 +12,7 @@ from kukuri_sidecar.proto.dht.subnets import network_of
 
 UP_S = 600.0
 MIN_STRANGERS = 3
-# Capacity of the LRU cache of networks that we have sent datagrams to.
+# Capacity of the LRU cache of remote subnets (/24 or /64) that we have sent datagrams to.
 MAX_CONTACTED = 2_048
 
 
@@ -49,8 +49,8 @@ class ModeKeeper:
     def contacted(self, host: str) -> None:
         """Remember that we sent a datagram to ``host``.
 
-        Sending opens our NAT for that host, so later queries from its network do not prove that we are
-        reachable.
+        Sending opens our NAT for that host, so its later queries do not prove that we are reachable. We treat
+        all addresses in a /24 or /64 subnet as one host.
         """
         if self._mode == "auto" and not self.is_serving:
             network = network_of(host)

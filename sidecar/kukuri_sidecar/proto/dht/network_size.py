@@ -13,8 +13,8 @@ from kukuri_sidecar.wire.ids import Target
 
 SAMPLES = 32  # the estimate uses this many look-ups, for a standard deviation of about 6 %
 MIN_RESPONDERS = 8
-# The DHT is assumed to have this many nodes until there is an estimate. Assuming too few would make honest
-# nodes look like Sybils and cause needless extra writes.
+# Assumed size of the DHT until we have an estimate. If the value is too low, honest nodes are closer to a
+# target than we expect. We then suspect a Sybil attack and needlessly store extra replicas.
 ASSUMED_NODES = 1_000_000
 
 
@@ -28,9 +28,10 @@ class NetworkSize:
         self._samples: dict[Target, float] = {}
 
     def observe(self, target: Target, distances: Sequence[int]) -> None:
-        """Add a network size sample, computed from how close a look-up's closest nodes are to ``target``.
+        """Update the size estimate with the result of one look-up.
 
-        ``distances`` must be ascending. Look-ups with fewer than ``MIN_RESPONDERS`` distances are ignored.
+        ``distances`` holds the XOR distances between ``target`` and its closest nodes, in ascending order. A
+        result with fewer than ``MIN_RESPONDERS`` distances is ignored.
         """
         if len(distances) < MIN_RESPONDERS:
             return

@@ -1,7 +1,7 @@
 """Tracks validated addresses: those that answered our query or returned one of our write tokens.
 
-Any other source address may be forged. To avoid amplification attacks, an answer to it has at most three
-times the bytes of the query.
+Any other source address may be forged. To prevent amplification attacks, we send an unvalidated address at
+most three times the bytes of its query.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ PROVEN_S = 600.0  # an address stays validated for the lifetime of a write token
 
 
 class ValidatedAddresses:
-    """Source addresses recently proved not to be spoofed. Routing table contacts need no entry here."""
+    """Source addresses that we recently validated as not spoofed.
+
+    The caller also trusts the addresses in the routing table, whether or not they are in this set.
+    """
 
     __slots__ = ("_proven",)
 

@@ -1,8 +1,8 @@
 """Handling of inbound queries: rate limits, amplification limits and the pings that validate the sender.
 
-The source address of a query may be forged. Until the address is validated, our answer has at most three
-times the bytes of the query. If the requested item does not fit, we ping the sender and send the item after
-the pong.
+The source address of a query may be forged. Until the address is validated, we limit our answer to three
+times the size of the query. If a ``get`` asks for an item that exceeds this limit, we ping the sender and
+send the item after the pong.
 
 Read-only nodes do not answer pings, so we tell them only that the item exists. If such a node runs our
 implementation, it repeats its query with our write token, which validates its address.
@@ -28,7 +28,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 PING_BYTES = 67
 # Maximum number of queries whose answers wait until the sender's address is validated.
 MAX_HELD = 64
-# Maximum number of concurrent pings that verify a querying node before it enters the routing table.
+# We ping nodes that query us before adding them to the routing table. At most this many pings run at a time.
 MAX_VERIFYING = 16
 
 
@@ -39,7 +39,7 @@ class Held(Struct):
 
 
 class Verify(Struct):
-    """Tags a ping to a node that queried us. If the node answers, it may enter the routing table."""
+    """Context of a ping to a node that queried us. If it answers, it may enter the routing table."""
 
     addr: SocketAddr
 

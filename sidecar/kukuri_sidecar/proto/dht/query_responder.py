@@ -25,8 +25,8 @@ MAX_PEERS_PER_ANSWER = 100
 # We ask crawlers to wait this long between infohash samples (BEP 51's maximum), as our data changes slowly.
 SAMPLE_INTERVAL_S = 21_600
 
-# The constants below are the bencoded sizes of a response's fields in bytes, including keys and delimiters.
-# _BASE covers d1:rd2:id20:<20>e1:t<n>:<tid>1:y1:re, without the transaction id <tid> and its length <n>.
+# Bencoded sizes of a response's fields in bytes, including keys and delimiters. _BASE is the fixed part of
+# every response. It excludes the transaction id, whose size varies.
 _BASE = 44
 _TOKEN = 7 + 2 + TOKEN_BYTES
 _IP, _IP6 = 4 + 2 + PEER_BYTES, 4 + 3 + PEER6_BYTES

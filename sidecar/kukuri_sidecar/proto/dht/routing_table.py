@@ -220,8 +220,8 @@ class RoutingTable:
 
         The limit per IP is ``contacts_per_host``, or one if the node's id violates BEP 42.
 
-        Check this before pinging an unknown node that queried us. Otherwise two nodes that cannot add each
-        other would ping each other for ever.
+        Check this before pinging an unknown node that queried us. A ping is itself a query, so two nodes that
+        cannot add each other would otherwise ping back and forth forever.
         """
         host, count = info.addr.host, 0
         if _is_crowded(bucket, host):

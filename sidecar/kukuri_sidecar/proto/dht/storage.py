@@ -55,7 +55,8 @@ class ItemStore:
     ) -> ErrorCode | None:
         """Store a verified item, or return an error code. Storing the same item again renews its expiry.
 
-        As in other implementations, ``cas`` is checked before the seq and ignored if nothing is stored.
+        Like other implementations, we check ``cas`` before ``seq``. We ignore ``cas`` if the target has no
+        stored item yet.
         """
         target = item.target
         stored = self.get(target, now)

@@ -1,7 +1,6 @@
-"""Groups IP addresses by scope, network and region, to limit Sybil attacks.
+"""Classifies IP addresses as local or public, and groups them by prefix to limit Sybil attacks.
 
-An attacker gets many node ids for free and many addresses in one network cheaply, but many networks are
-expensive.
+Node ids are free and addresses in one subnet are cheap, but addresses in many subnets are expensive.
 """
 
 from __future__ import annotations
@@ -27,7 +26,10 @@ def is_local(host: str) -> bool:
 
 
 def is_usable(host: str) -> bool:
-    """Return whether ``host`` is a unicast address outside 0.0.0.0/8, ``::`` and the IPv4-mapped range."""
+    """Return whether ``host`` is an ordinary unicast address.
+
+    IPv4 addresses in 0.0.0.0/8 do not qualify. Neither do unspecified or IPv4-mapped IPv6 addresses.
+    """
     if ":" in host:
         ip = ipaddress.IPv6Address(host)
         return not (ip.is_multicast or ip.is_unspecified or ip.ipv4_mapped)

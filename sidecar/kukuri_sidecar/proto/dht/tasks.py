@@ -46,7 +46,7 @@ class Task(Protocol):
         ...
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return a follow-up query if the response shows that the node has the item but did not send it."""
+        """Return a follow-up query for the item's value if the node sent only the sequence number."""
         ...
 
     def read(self, candidate: Candidate, response: krpc.Response) -> Notice | None:
@@ -54,7 +54,10 @@ class Task(Protocol):
         ...
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the put or announce query for ``candidate``; None if we only read or have no write token."""
+        """Return the put or announce query for ``candidate``.
+
+        Returns None if the look-up is read-only or the node sent no write token.
+        """
         ...
 
 
@@ -127,11 +130,12 @@ class ItemTask:
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return a follow-up ``get`` if the node has a newer item than we know but sent only its ``seq``.
+        """Return a follow-up ``get`` if the node has an item that we lack but sent only its ``seq``.
 
-        This happens in two cases. A node running our implementation withholds a large value until we prove
-        our address by echoing its token. And every node withholds an item with seq 0, because our first query
-        asks for a seq above 0.
+        This happens in two cases:
+
+        - The value is large and the node runs this program. We must echo its token to prove our address.
+        - The item's seq is 0. Our first query asked only for items with a higher seq.
         """
         if response.value is not None or response.seq is None:
             return None
@@ -167,7 +171,10 @@ class ItemTask:
         return ItemFound(self._id, item, candidate.addr)
 
     def _is_news(self, item: MutableItem) -> bool:
-        """Return whether the item is the newest so far or, with ``Policy.EVERY``, not yet reported."""
+        """Return whether to report ``item``.
+
+        ``Policy.EVERY`` reports each version once. Other policies report only the newest version so far.
+        """
         if self._policy is Policy.EVERY:
             known = (item.seq, item.value) in self._variants
             return not known and len(self._variants) < MAX_VARIANTS_PER_LOOKUP
@@ -222,7 +229,7 @@ class ValueTask:
         return ValueFound(self._id, value, candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the put query for ``candidate``; None if we only read or the node sent no write token."""
+        """Return the put query, or None if the look-up is read-only or the node sent no write token."""
         if self._put is None or candidate.token is None:
             return None
         return krpc.PutImmutableQuery(self._put, candidate.token)
@@ -268,7 +275,7 @@ class PeersTask:
         return PeersFound(self._id, tuple(new), candidate.addr)
 
     def write(self, candidate: Candidate) -> krpc.Args | None:
-        """Return the announce query for ``candidate``; None if we only read or have no write token."""
+        """Return the announce query, or None if the look-up is read-only or the node sent no write token."""
         announce = self._announce
         if announce is None or candidate.token is None:
             return None

@@ -68,7 +68,7 @@ class Upkeep:
         self._warm_walks = WARM_WALKS
 
     def deadline(self) -> float:
-        """Return when the next maintenance step may be due."""
+        """Return the time of the next check for maintenance work."""
         return min(self._home_at, self._into_at, self._check_at)
 
     def hurry(self, now: float) -> None:
@@ -104,9 +104,10 @@ class Upkeep:
         return None
 
     def walked_home(self, answers: int, now: float) -> bool:
-        """Schedule the next maintenance after a look-up of our own id has ended with ``answers`` responses.
+        """Schedule the next maintenance step after a look-up of our own id has ended.
 
-        Returns True if no node responded, in which case the caller should get new bootstrap addresses.
+        ``answers`` is the number of responses. Returns True if there were none; the caller should then get
+        new bootstrap addresses.
         """
         if answers == 0:
             self._failures += 1

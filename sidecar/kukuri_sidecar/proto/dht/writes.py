@@ -1,7 +1,7 @@
-"""The write phase of a put or an announce: sends the write to every chosen node, up to three times.
+"""Sends a put or an announce to the nodes that a look-up has found.
 
-Writes are retransmitted because each lost write costs a replica. A lost look-up query matters less, because
-another node can be queried instead.
+An unanswered write gets up to two retries, because each lost write costs a replica. A lost look-up query
+matters less, because we can ask another node.
 """
 
 from __future__ import annotations
@@ -76,8 +76,8 @@ class WriteRound:
     def advance(self, claim: Callable[[str], float], now: float) -> list[Write]:
         """Return the writes that the caller must send now.
 
-        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``, and
-        reserve that query if it is allowed now.
+        ``claim(host)`` is the rate limiter. It must return the earliest time at which we may send to
+        ``host``. If that time is now, ``claim`` must also count one packet against the limit.
         """
         chosen = []
         self.wake_at = inf
@@ -106,9 +106,10 @@ class WriteRound:
         write.open -= 1
         write.is_due = False
         if write.verdict is WriteVerdict.STORED:
-            return  # the node refused only a retransmission of a write that it had already stored
+            return  # Ignore the error: the node has accepted another transmission of this write.
         if code == ErrorCode.SEQ_TOO_OLD and candidate.keeps_ours:
-            # The bittorrent-dht library answers with this error when it already stores the same item.
+            # The node already has our item. If it runs the bittorrent-dht library, it reports that as
+            # SEQ_TOO_OLD.
             write.verdict = WriteVerdict.STORED
         elif code == ErrorCode.CAS_MISMATCH or (code == ErrorCode.SEQ_TOO_OLD and same_seq):
             write.verdict = WriteVerdict.CONFLICT
@@ -122,7 +123,7 @@ class WriteRound:
         write.is_due = write.verdict is None and write.sends < MAX_SENDS
 
     def died(self, write: Write) -> None:
-        """Record that one transmission timed out. The write counts as unanswered once all of them have."""
+        """Record a timeout. Mark the write as unanswered if all its transmissions have timed out."""
         write.open -= 1
         if write.verdict is None and not write.open and not write.is_due:
             write.verdict = WriteVerdict.UNANSWERED

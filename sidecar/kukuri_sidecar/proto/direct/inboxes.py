@@ -1,4 +1,4 @@
-"""Queues received direct messages per peer, and decides which of them the application gets."""
+"""Keeps a queue of incoming direct messages per peer, and decides which messages the application gets."""
 
 from __future__ import annotations
 
@@ -79,7 +79,10 @@ class PeerInboxes(Generic[_LinkT]):
         return True
 
     def pop(self, inbox: PeerInbox[_LinkT], status: DirectStatus) -> tuple[DirectMessage, _LinkT]:
-        """Remove and return the oldest message. If it was delivered, record its id to detect duplicates."""
+        """Remove and return the oldest message.
+
+        If ``status`` is DELIVERED, remember the message's id to detect duplicates.
+        """
         message, link = inbox.queue.popleft()
         self.queued -= 1
         self.queued_bytes -= len(message.payload)

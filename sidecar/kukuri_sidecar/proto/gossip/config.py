@@ -11,8 +11,8 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import LocalProtocolError
 
 MIN_MAX_MESSAGE_BYTES = 512  # The smallest ``max_message_bytes`` that iroh-gossip accepts (src/proto.rs:72).
-# A message should reach every connected topic member within this time. A peer that still lacks the message is
-# probably in another partition.
+# We probe for a partition by testing whether a peer lacks a message. The message must be at least this old,
+# so that it has had time to reach every connected topic member.
 MIN_PROBE_AGE_S = 3.0
 
 
@@ -34,7 +34,8 @@ class MembershipConfig(Struct, frozen=True):
     # Send Neighbor requests for all free neighbor slots at once, whereas iroh-gossip sends one at a time.
     parallel_requests: bool = True
     first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
-    # Maximum delay between attempts to fill free neighbor slots; iroh-gossip waits for the next shuffle.
+    # Maximum delay between attempts to fill free neighbor slots. iroh-gossip has no such timer and retries
+    # only after the next Shuffle.
     refill_interval_s: float = 10.0
     # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
     # intervals.
@@ -42,10 +43,11 @@ class MembershipConfig(Struct, frozen=True):
     # Rejoin a topic with a Neighbor message instead of a Join. Peers then know that we were in the topic
     # before, and announce the messages that we missed.
     return_as_member: bool = True
-    # Imitate a quirk of iroh-gossip in simulations: it tracks each Neighbor reply as a pending request, which
-    # occupies a neighbor slot.
+    # Imitate a quirk of iroh-gossip, for simulations. When iroh-gossip accepts a neighbor, it counts its own
+    # reply as a pending request. That request blocks a neighbor slot.
     answers_stay_pending: bool = False
-    # We remember this many peers that we refused as neighbors, and introduce them to each other.
+    # We remember this many peers that we refused as neighbors. They still need a neighbor, so we recommend
+    # one of them to the next peer that we refuse.
     max_seekers: int = 8
     seeker_s: float = 30.0  # A peer that we refused as a neighbor is remembered for this long.
     # This many neighbors cannot be evicted by inbound requests, as a defense against eclipse attacks.
@@ -64,7 +66,7 @@ class MembershipConfig(Struct, frozen=True):
     # Limit on the bootstrap peers that we contact at once. The RPC API accepts the same number.
     max_joining: int = 64
     # We ignore a peer's address list if its encoding exceeds this size. Our own list takes at most 256 bytes,
-    # but iroh-gossip sets no limit.
+    # but an iroh-gossip peer may send a longer one.
     max_peer_data_bytes: int = 1_024
     # Size limit of our encoded addresses: a Shuffle with the addresses of 8 peers must fit into one frame.
     max_own_data_bytes: int = 256
@@ -93,15 +95,15 @@ class BroadcastConfig(Struct, frozen=True):
     adaptive_graft: bool = True
     # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
     graft_timeout_s: float = 0.3
-    # Initial delay before we retry an unanswered Graft with another peer. It later adapts to half the Graft
-    # timeout. iroh-gossip always waits 0.04 s.
+    # Initial delay before we retry an unanswered Graft with another peer. Later, the delay is half of the
+    # current Graft timeout. iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
     # The Graft timeout never drops below this value, which is enough for a local network.
     min_graft_timeout_s: float = 0.02
     # The timeout is capped so that a lost payload is fetched before the user notices the delay.
     max_graft_timeout_s: float = 0.4
     min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
-    # After an eager neighbor leaves, we request missing payloads sooner than usual for this long.
+    # How long the Graft timeout stays shortened after an eager neighbor leaves.
     cut_s: float = 1.0
     # The Graft timeout just after an eager neighbor has left. It is short because that neighbor may have been
     # the only peer that pushed payloads to us.
@@ -112,31 +114,34 @@ class BroadcastConfig(Struct, frozen=True):
     # Graft timers are rounded up to a multiple of this interval, so that several fire in one wake-up.
     graft_tick_s: float = 0.005
     dispatch_s: float = 0.005  # IHave announcements are batched for this long, as in iroh-gossip.
-    # A longer batching delay for IHaves that are only a backup, because another peer should deliver the
-    # payload to the recipient.
+    # Batching delay for non-urgent IHaves. An IHave is not urgent if we expect its recipient to get the
+    # payload from another peer.
     late_dispatch_s: float = 1.0
-    # In each interval of this length, only the duplicates of one chosen message trigger Prunes. iroh-gossip
-    # prunes on every duplicate, so concurrent messages can split its broadcast tree.
+    # The pruning interval. In each interval we pick the message with the smallest id, and only its duplicates
+    # trigger Prunes. iroh-gossip instead prunes on every duplicate. Concurrent messages then prune different
+    # links, which can disconnect the broadcast tree.
     steer_s: float = 0.5
-    # Replaces the pruning interval ``steer_s`` while we push payloads to lazy neighbors too. Delivery then
-    # hardly depends on the broadcast tree, so we can prune less often.
+    # The pruning interval under light traffic. We then flood small messages to all neighbors, so the
+    # broadcast tree hardly matters and we can prune less often.
     calm_steer_s: float = 5.0
-    # A lazy neighbor that delivers a new payload becomes eager, as in the paper but not in iroh-gossip.
+    # Make a lazy neighbor eager when it delivers a new payload. The PlumTree paper does this; iroh-gossip
+    # does not.
     adopt_deliverer: bool = True
     # Do not send a payload to a peer that announced it to us; iroh-gossip sends it anyway.
     spare_holders: bool = True
     # A lazy neighbor replaces an eager neighbor if its path from the publisher is this many hops shorter.
     # iroh-gossip uses 7, but 2 did best in simulations.
     optimize_hops: int = 2
-    # We switch to a neighbor with a shorter path only after it was shorter for this many payloads in a row.
-    # iroh-gossip switches at once, which with many publishers keeps reshaping the tree and loses payloads.
+    # A lazy neighbor must have the shorter path for this many payloads in a row to replace an eager neighbor.
+    # iroh-gossip switches at once, so with many publishers its tree keeps changing and payloads get lost.
     optimize_after: int = 3
-    # Rate limit, in bytes per second, on the small payloads that we push to lazy neighbors in place of
-    # IHaves. It allows 32 flooded messages a second, or about 250 once redundant links are skipped.
+    # We extend PlumTree by sending lazy neighbors small payloads instead of IHaves. This is the rate limit
+    # for those payloads, in bytes per second. It allows 32 to about 250 messages a second, depending on the
+    # cost that ``copies.py`` assigns to each.
     copies_bytes_s: float = 32_768.0
     # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
     max_copied_bytes: int = 1_024
-    # How many recent payloads are announced to a new neighbor, in case it missed them.
+    # We announce up to this many recent message ids to a new neighbor, so that it can catch up.
     max_offered: int = 1_000
     cache_s: float = 30.0  # Payloads are cached for this long to answer Grafts, as in iroh-gossip.
     seen_s: float = 90.0  # Message ids are kept for this long to detect duplicates, as in iroh-gossip.
@@ -158,7 +163,8 @@ class BroadcastConfig(Struct, frozen=True):
     max_answer_records: int = 2_000
     # Limit on remembered message ids of all topics: enough for 90 s at 1,300 messages a second.
     max_seen: int = 120_000
-    # Size of the payload cache of all topics: enough for 12 s at 1,000 messages of 256 bytes a second.
+    # Size of the payload cache that all topics share. It holds about 17,000 payloads of 256 bytes, counting
+    # 220 bytes of overhead for each.
     max_cache_bytes: int = 8 * 1024 * 1024
     # Rate limits are tracked for this many peers; the least recently seen peer is evicted.
     max_strangers: int = 256
@@ -172,13 +178,13 @@ class ProbeConfig(Struct, frozen=True):
     # To detect a partition, we ask whether a non-neighbor lacks one of our recent messages. The message must
     # be at least this old, so that it has had time to reach every connected member.
     min_age_s: float = MIN_PROBE_AGE_S
-    # Maximum age of a message that we announce to detect a partition. Peers soon forget the id of an older
-    # message, and would then request it even without a partition.
+    # We suspect a partition if a peer does not know one of our recent messages. That message must be younger
+    # than this, because peers forget message ids after 90 s.
     max_age_s: float = 80.0
-    # We detect partitions by announcing a recent message to a non-neighbor. An idle topic has no such
-    # message, so we send the non-neighbor a Join instead, at this interval.
+    # Interval between the Joins that we send to non-neighbors while a topic is idle. We cannot detect a
+    # partition without recent messages, but a Join heals one by creating a new link.
     quiet_interval_s: float = 60.0
-    # A topic without recent messages sends periodic Joins only while it has fewer neighbors than this.
+    # In an idle topic, we send Joins to heal a possible partition only if we have fewer neighbors than this.
     quiet_neighbors: int = 3
     join_interval_s: float = 5.0  # Minimum time between two Joins that are sent to heal a partition.
     # We remember this many current and former neighbors per topic, to reach them again after a network

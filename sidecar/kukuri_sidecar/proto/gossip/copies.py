@@ -1,7 +1,9 @@
-"""Pushes small payloads ("copies") to lazy neighbors too, because an IHave would also cost one packet.
+"""Extends PlumTree: lazy neighbors get a copy of each small payload instead of an IHave.
 
-A message then takes the shortest path to every peer instead of following the broadcast tree. A peer must
-advertise support for copies, because iroh-gossip would answer each duplicate with a Prune.
+A small payload fits into one packet, so it costs little more than an IHave. In return, the message takes the
+shortest path to every peer instead of following the broadcast tree.
+
+Only peers that advertise support get copies, because iroh-gossip would answer each duplicate with a Prune.
 """
 
 from __future__ import annotations
@@ -15,20 +17,23 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
-# The rate limit charges at least this many bytes per message, because even a tiny message costs a packet.
+# A message counts as at least this many bytes against the rate limit ``copies_bytes_s``, because even a tiny
+# message costs a packet.
 LEAST_BYTES = 1_024
-# Once a publisher has its own broadcast tree, its payloads go to fewer neighbors than when flooded. The rate
-# limit then charges only this fraction of their bytes.
+# A publisher's first message goes to all neighbors. Its later messages skip the links that proved redundant,
+# so only this fraction of their size counts against the rate limit.
 TREE_SHARE = 1 / 16
-# The token bucket may go into debt by at most this many seconds of refill, so it recovers soon after a burst.
+# A burst can overdraw the token bucket. We stop charging the bucket once its debt would take this long to
+# repay, so that it recovers soon after the burst.
 MAX_DEBT_S = 1.0
 
 
 class Copies:
     """Decides which lazy neighbors get a full payload (a "copy") instead of an IHave.
 
-    All topics share one rate limit. Above it we fall back to plain PlumTree, which needs a third of the
-    bytes. We then send no copies at all, because occasional copies would make the tree oscillate.
+    Copies triple PlumTree's traffic, so they have a rate limit, which all topics share. While traffic exceeds
+    the limit, we send no copies at all. Occasional copies would overtake the eager pushes and keep switching
+    links between lazy and eager.
     """
 
     __slots__ = ("_budget", "_is_calm", "_max_content_bytes", "is_taker")

@@ -42,7 +42,7 @@ class JoinTopic(Struct, frozen=True):
 
 
 class QuitTopic(Struct, frozen=True):
-    """Leave a topic and tell its neighbors; no effect when it is not joined."""
+    """Leave a topic and notify our neighbors. Does nothing if we have not joined the topic."""
 
     topic_id: TopicId
 
@@ -50,9 +50,8 @@ class QuitTopic(Struct, frozen=True):
 class Broadcast(Struct, frozen=True):
     """Publish in a joined topic. ``message_id`` is the BLAKE3-256 of ``content``.
 
-    Content that does not fit into a message raises LocalProtocolError. With ``neighbors_only`` the neighbors
-    do not forward it. Publishing an id again within ``BroadcastConfig.seen_s`` only announces it to the
-    neighbors.
+    Oversized content raises LocalProtocolError. With ``neighbors_only``, the neighbors do not forward the
+    message. If the same content is published again within ``BroadcastConfig.seen_s``, we send only an IHave.
     """
 
     topic_id: TopicId
@@ -117,7 +116,10 @@ class SetActiveView(Struct, frozen=True):
 
 
 class PayloadSkipped(Struct, frozen=True):
-    """``peer`` sent a payload above our size limit. It was not read, so ``message_id`` is unverified."""
+    """``peer`` sent a payload above our size limit.
+
+    We did not read the payload, so we could not verify that ``message_id`` is its hash.
+    """
 
     peer: EndpointId
     topic_id: TopicId

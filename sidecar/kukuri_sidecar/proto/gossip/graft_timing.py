@@ -9,25 +9,25 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.wire.ids import MessageId
 
 SAMPLES = 64  # The Graft timeouts are computed from this many recent delays between IHave and payload.
-# The Graft timeout is a weighted average of the configured and the measured value. The configured value
-# weighs as much as this many samples.
+# The Graft timeout moves from its configured value toward the measured value as samples arrive. It is halfway
+# there after this many samples.
 PRIOR = 32
 # We recompute the Graft timeouts only after this many new samples, because finding the median costs 3 µs.
 REFRESH_EVERY = 8
-# If less than this fraction of payloads arrives after the IHave, an announced but missing payload is probably
-# lost. We then use the minimum Graft timeout.
+# If payloads nearly always arrive before their IHaves, an IHave for an unknown payload suggests a loss. So we
+# use the minimum Graft timeout while the share of payloads that trail their IHaves is below this value.
 RARE = 1 / 16
-# We remember this many payloads that we fetched by Graft. If the regular eager push still arrives, its delay
-# becomes a sample for the Graft timeout.
+# We remember this many payloads that we fetched by Graft. An eager neighbor may still push such a payload,
+# and we then measure the delay from the IHave to that push.
 MAX_REMEMBERED_REPAIRS = 256
 
 
 class GraftTiming:
     """Estimates how long to wait before the first Graft (``timeout_s``) and between Grafts (``retry_s``).
 
-    The timeout is a multiple of the median delay from IHave to payload. Using the 95th percentile would
-    create a feedback loop. After a link breaks, the longest delays include other nodes' Graft timeouts, so
-    all timeouts would grow to the maximum.
+    The timeout is a multiple of the median delay from IHave to payload. We avoid the 95th percentile because
+    the longest delays can include other nodes' Graft timeouts. Nodes would then drive each other's timeouts
+    up to the maximum.
     """
 
     __slots__ = ("_config", "_count", "_late", "_patience_s", "_repairs", "_samples", "retry_s")
@@ -50,7 +50,7 @@ class GraftTiming:
         return self._patience_s
 
     def came_first(self) -> None:
-        """Count a payload that arrived before any IHave for it, which lowers the share of late payloads."""
+        """Count a payload that arrived before any IHave announced it."""
         self._late -= self._late / SAMPLES
 
     def came_late(self) -> None:
@@ -71,15 +71,15 @@ class GraftTiming:
     def came_again(self, message_id: MessageId, now: float) -> None:
         """Handle a duplicate payload.
 
-        If we fetched the payload by Graft, this duplicate is the eager push that we stopped waiting for. Its
-        delay becomes a sample for the Graft timeout.
+        If we fetched the first copy by Graft, the duplicate is a slow push from an eager neighbor. We use the
+        delay from the first IHave to this push to adapt the Graft timeout.
         """
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)
 
     def add(self, delay_s: float) -> None:
-        """Record the delay between a payload's first IHave and its unrequested arrival."""
+        """Record the delay from a payload's first IHave until a neighbor pushed the payload to us."""
         if not self._config.adaptive_graft:
             return
         if len(self._samples) < SAMPLES:

@@ -41,8 +41,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-# Backoff factor between attempts to fill free neighbor slots. It is small because most attempts fail: after a
-# wave of joins, only one peer in five has a free slot.
+# Backoff factor between attempts to fill free neighbor slots. It is small so that we get many attempts in a
+# short time. We need them: after a wave of joins, only one peer in five has room for us.
 REFILL_BACKOFF = 1.5
 
 
@@ -144,10 +144,10 @@ class HyParView:
         self._schedule_refill(now)
 
     def join(self, peers: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
-        """Ask ``peers`` to let us into the topic. Neighbors, blocked peers and our own id are skipped.
+        """Ask ``peers`` to let us into the topic. Skip current neighbors, blocked peers and our own id.
 
-        When rejoining we send Neighbor instead of Join. After a Join, peers would treat us as new to the
-        topic and would not announce the messages that we missed.
+        To rejoin, we send a ``Neighbor`` request instead of a ``Join``. After a ``Join``, peers would treat
+        us as new to the topic and would not announce the messages that we missed.
         """
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
@@ -227,7 +227,10 @@ class HyParView:
         return request is not None and not request.is_choice
 
     def hold(self, peer: EndpointId, now: float, out: list[GossipEffect], *, is_choice: bool) -> None:
-        """Keep the connection to a non-neighbor open for ``join_grace_s``, so that the peer can answer."""
+        """Keep the connection to a non-neighbor open for ``join_grace_s``.
+
+        This gives the peer time to receive and answer a message from us, such as a Join.
+        """
         self._holds.pop(peer, None)
         deadline = now + self._config.join_grace_s
         self._holds[peer] = _Hold(deadline, is_choice)
@@ -287,8 +290,7 @@ class HyParView:
         self._answer(sender, Priority.HIGH, now, out)
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
-            # Forward the stored addresses instead of the received ones, because only the stored addresses
-            # have passed the size check.
+            # The Join's address list may be oversized. Forward the list that ``_learn`` checked and stored.
             data = self._peer_data.get(sender)
             message = ForwardJoin(PeerWithData(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
@@ -307,8 +309,8 @@ class HyParView:
             # The neighbor is joining again, so it has forgotten us. Send it a new Neighbor request.
             self._request(peer, Priority.HIGH, now, out, data=data)
         elif hops == 0 or len(self.active) <= 1:
-            # As in iroh-gossip, and unlike in the paper, the peer becomes a neighbor only when it answers.
-            # This keeps unreachable peers out of the active view.
+            # The HyParView paper adds the peer at once. Like iroh-gossip, we send a Neighbor request and wait
+            # for the answer, which keeps unreachable peers out of the active view.
             if not self._request(peer, Priority.HIGH, now, out, data=data):
                 self._add_passive(peer, data, sender, out)
         else:
@@ -324,8 +326,8 @@ class HyParView:
     ) -> bool:
         request = self._pending.pop(sender, None)
         hold = self._holds.pop(sender, None)
-        # A peer may reply to our acceptance with another Neighbor message. That echo is not a new request, so
-        # it gets no reply and must not evict a neighbor.
+        # We accept a peer by sending a Neighbor message, and the peer may send one back. That echo is not a
+        # new request, so it gets no reply and must not evict a neighbor.
         is_echo = request is None and now < self._answered.get(sender, -inf) + self._config.answer_interval_s
         if sender in self.active:
             self._learn(sender, message.data, out)
@@ -432,7 +434,7 @@ class HyParView:
         for peer in expired:
             request = self._pending.pop(peer)
             self.passive.remove(peer)
-            # Keep the connection for a grace period: the peer may still answer if dialling it was slow.
+            # A slow dial may have caused the timeout. Keep the connection open for a late reply.
             if peer not in self.active:
                 self.hold(peer, now, out, is_choice=request.is_choice)
         if expired:
@@ -596,8 +598,9 @@ class HyParView:
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
         """Send a Neighbor message to tell ``peer`` that we accepted it.
 
-        iroh-gossip tracks this reply as a pending request, which occupies a neighbor slot. That lowers the
-        average number of neighbors from 4.95 to 4.46, so we imitate it only with ``answers_stay_pending``.
+        iroh-gossip counts this reply as a pending request, which blocks a neighbor slot and leaves a node
+        with about 10 % fewer neighbors. The option ``answers_stay_pending`` imitates that quirk for
+        simulations.
         """
         if self._config.answers_stay_pending:
             if peer in self._pending:

@@ -45,7 +45,8 @@ _ROUNDING = 1e-9  # Tolerance for floating-point error, so that ten refills of 0
 class GraftAnswers:
     """Limits how many Grafts we answer for each peer.
 
-    A peer gets at most ``per_s`` answers per second, and may fetch the same payload ``of_one`` times.
+    The parameter ``per_s`` limits the answers per second. The parameter ``of_one`` limits how often a peer
+    may fetch the same payload.
     """
 
     __slots__ = ("_of_one", "_rate", "_records", "_times")

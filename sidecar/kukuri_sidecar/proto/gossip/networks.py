@@ -1,4 +1,7 @@
-"""Finds a peer's public subnet. We limit peers per subnet because attackers easily get many addresses."""
+"""Finds a peer's public subnet.
+
+We limit the peers per subnet, because an attacker can easily get many addresses in one subnet.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +13,15 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 IPV4_PREFIX = 24  # A /24 counts as one network, because one customer can easily get several addresses in it.
 IPV6_PREFIX = 48  # A /48 counts as one network, because a single site is usually assigned a whole /48.
-CACHED = 256  # This cache size covers all active and passive peers of a few topics.
+CACHED = 256  # Enough cache entries for HyParView's active and passive views of a few topics.
 
 
 @lru_cache(maxsize=CACHED)
 def network_of(data: bytes) -> str | None:
     """Return the /24 or /48 of the first public address encoded in ``data``, or None if there is none.
 
-    Private addresses are skipped, because all honest peers on a LAN share one subnet.
+    Callers use the result to limit the peers per subnet. Private addresses are exempt from that limit,
+    because all peers on a LAN share one subnet.
     """
     try:
         addresses = decode_peer_data(data).addresses

@@ -11,7 +11,9 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 
 class PassiveView:
-    """Holds up to ``config.passive_view`` backup peers, and keeps evicted peers as a fallback.
+    """HyParView's passive view: up to ``config.passive_view`` peers that can replace a lost neighbor.
+
+    Evicted peers move to a reserve, which refills the view if it runs empty.
 
     To keep an attacker from filling the view, we limit the peers per subnet and the peers learned from one
     sender. ``data`` is the caller's dict of each peer's encoded addresses.
@@ -29,7 +31,8 @@ class PassiveView:
         self.refused: dict[EndpointId, None] = {}
         # Peers that were recommended to us as having a free neighbor slot.
         self.tips: dict[EndpointId, None] = {}
-        # Peers evicted from the passive view, oldest first, kept as a fallback. Values are as in ``sources``.
+        # Evicted peers, oldest first, which refill the passive view if it runs empty. Key: an evicted peer.
+        # Value: who told us about it, or None if we know it first-hand.
         self._reserve: dict[EndpointId, EndpointId | None] = {}
         self._rng = rng
         self._data = data
@@ -75,7 +78,7 @@ class PassiveView:
         self.tips.pop(peer, None)
 
     def promote(self, peer: EndpointId) -> None:
-        """Remove a new neighbor from the passive view and from the fallback list of evicted peers."""
+        """Stop tracking ``peer``, because it has moved to the active view."""
         self.remove(peer)
         self._reserve.pop(peer, None)
 

@@ -107,12 +107,16 @@ class PayloadCache:
     def __init__(self, *, keep_s: float, max_bytes: int) -> None:
         self._keep_s = keep_s
         self._max_bytes = max_bytes
-        # The eviction order: for each cached payload, oldest first, the per-topic cache that holds it.
+        # The eviction queue has one entry per payload, oldest first. Each entry points to the topic cache
+        # that holds the payload.
         self._order: deque[TopicPayloads] = deque()
         self.used_bytes = 0
 
     def put(self, shelf: TopicPayloads, message: Gossip, now: float) -> None:
-        """Store ``message`` in its topic's cache, ``shelf``; evict the oldest payloads above the limit."""
+        """Store ``message`` in ``shelf``, the cache of its topic.
+
+        If all topics together then exceed ``max_bytes``, evict the oldest payloads.
+        """
         if message.id in shelf:
             return
         shelf.add(message, now + self._keep_s)

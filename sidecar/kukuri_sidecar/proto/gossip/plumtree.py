@@ -37,15 +37,15 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 Peers = tuple[EndpointId, ...]
 
-# We cap the hop count here because it is a u16 on the wire. iroh-gossip does not check for overflow.
+# The largest hop count that fits the wire format's u16. Unlike iroh-gossip, we guard against overflow.
 MAX_ROUND = 0xFFFF
-# For each sender we cache the list of neighbors to forward its payloads to. This many lists suffice, because
-# nearly all payloads come from our few neighbors.
+# We cache the forwarding targets for up to this many senders. That is ample, because nearly all payloads come
+# from our few neighbors.
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# A neighbor does not forward us payloads that we get from another peer. When we lose a neighbor, this special
-# Graft asks the remaining neighbors to forward everything again.
+# When we send a neighbor a duplicate, it concludes that we have another source and stops forwarding the same
+# publisher's messages to us. If we lose that source, this special Graft asks the neighbor to resume.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
@@ -54,8 +54,8 @@ class PlumTree:
 
     Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
 
-    Every neighbor is in either ``eager`` or ``lazy``. We answer non-neighbors but keep them out of both sets.
-    iroh-gossip adds them and later dials them needlessly.
+    Every neighbor is in either ``eager`` or ``lazy``. We answer non-neighbors too. Unlike iroh-gossip, we
+    keep them out of both sets, which avoids needless dials later.
     """
 
     __slots__ = (
@@ -136,15 +136,16 @@ class PlumTree:
         # The id of the only message whose duplicates currently trigger Prunes. Pruning for several concurrent
         # messages could disconnect the broadcast tree.
         self._steering: bytes = b""
-        # After this time, the next new message becomes the one whose duplicates trigger Prunes.
+        # We prune on the duplicates of only one message per interval. The current interval ends at this time.
         self._steers_until = -inf
         # True while we push payloads to all neighbors, lazy ones included. We then prune less often, because
         # delivery hardly depends on the tree.
         self._is_flooding = False
-        # Until this time the Graft timeout is shortened, because an eager neighbor has left.
+        # When an eager neighbor leaves, payloads may stop arriving. We then use a shorter Graft timeout until
+        # this time.
         self._cut_until = -inf
-        # A lazy neighbor with a shorter path that may soon replace an eager neighbor, as (lazy neighbor,
-        # eager neighbor, number of consecutive payloads for which the path was shorter).
+        # A candidate swap, as (lazy neighbor, eager neighbor, count). For ``count`` payloads in a row, the
+        # lazy neighbor was fewer hops from the publisher than the eager neighbor.
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -176,14 +177,14 @@ class PlumTree:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """Accept IHaves for old messages from now on, to recover what a lost connection made us miss."""
+        """Stop filtering IHaves by message age, so that we can catch up after a lost connection."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
         """Remove a neighbor and forget its IHaves.
 
-        The remaining neighbors do not forward the payloads that we used to get from ``peer``, so we ask them
-        to forward everything again.
+        Other neighbors may have stopped forwarding a publisher's messages to us because ``peer`` delivered
+        them first. We ask those neighbors to resume forwarding.
         """
         self._offers.pop(peer, None)
         if peer in self.eager:
@@ -221,8 +222,8 @@ class PlumTree:
                 message = in_tree
         self._payloads.put(self._cached, message, now)
         if message_id in self.seen:
-            # The message was broadcast before, so send only an IHave: a duplicate payload would make the
-            # neighbors prune their links to us.
+            # This message is a repeat, and a duplicate payload would make the neighbors prune their links to
+            # us. Send only an IHave, so that a neighbor that lacks the payload can still request it.
             self._announce((*self.eager, *self.lazy), message_id, 0, now)
             return
         self.seen.add(message_id, now)
@@ -237,7 +238,10 @@ class PlumTree:
             self._missing.drop(message_id, missing)
 
     def broadcast_to_neighbors(self, message_id: MessageId, content: bytes, out: list[GossipEffect]) -> None:
-        """Publish to all neighbors, which do not forward the message. iroh-gossip skips lazy neighbors."""
+        """Send a message to every neighbor. The recipients do not forward it.
+
+        Unlike iroh-gossip, we include the lazy neighbors.
+        """
         self._counters.published += 1
         everybody = (*self.eager, *self.lazy)
         if everybody:
@@ -293,7 +297,8 @@ class PlumTree:
     def skipped(self, sender: EndpointId, message_id: MessageId, now: float) -> None:
         """Handle a payload that was too large to read. It still counts as the sender's answer to our Graft.
 
-        We do not mark the id as seen. The id is unverified, so a peer could otherwise suppress any message.
+        We cannot verify the id, so we do not mark it as seen. If we did, a peer could suppress any message by
+        sending an oversized payload with that message's id.
         """
         if self._undelivered.due != inf:
             self._undelivered.brought(sender, now)
@@ -386,8 +391,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # On a new link we ignore IHaves for messages published before we joined. This link has already
-        # carried payloads, so it no longer needs that filter.
+        # ``_offers`` holds the new neighbors whose IHaves we drop as outdated. Remove ``peer``, because on a
+        # lazy link IHaves announce current messages.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -397,8 +402,8 @@ class PlumTree:
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
         """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        Small payloads are pushed on lazy links too, so they often arrive there first. To keep the tree
-        stable, only one such message per interval (``_steering``) may change a link.
+        Small payloads are flooded, so a lazy neighbor often delivers them first. To keep the tree stable,
+        only one flooded message at a time may make links eager. ``_steering`` holds that message's id.
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -420,7 +425,11 @@ class PlumTree:
         return receivers
 
     def _steer(self, message_id: MessageId, content: bytes, now: float) -> None:
-        """Track the smallest message id of this interval; only its duplicates cause Prunes (``_steers``)."""
+        """Decide whether this message's duplicates will trigger Prunes.
+
+        Only one message at a time may trigger Prunes, or the tree could become disconnected. Among concurrent
+        messages we choose the smallest id, so that all nodes tend to make the same choice.
+        """
         copies = self._copies
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):
@@ -434,9 +443,9 @@ class PlumTree:
     def _steers(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the broadcast tree.
 
-        Pruning for several concurrent messages can disconnect the tree: after a burst, iroh-gossip has to
-        request one payload in five. We therefore prune for only one message per ``steer_s`` interval. Every
-        node picks the smallest message id, so the nodes usually pick the same message.
+        Concurrent messages would prune different links and could disconnect the tree. So among the messages
+        of each ``steer_s`` interval, only the one with the smallest id may trigger Prunes. This rule usually
+        selects the same message on every node.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -460,8 +469,10 @@ class PlumTree:
     ) -> None:
         """Forward a new payload to the ``eager`` neighbors and announce it to the ``lazy`` neighbors.
 
-        A small payload is also pushed to the lazy neighbors that support this extension. However, a neighbor
-        that gets this publisher's small payloads from another peer is sent only a delayed IHave.
+        There are two exceptions for small payloads:
+
+        - A lazy neighbor gets the payload itself if it has advertised support for that (``copies.py``).
+        - A neighbor gets only a delayed IHave if another peer sends it the payload (``source_trees.py``).
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -546,8 +557,8 @@ class PlumTree:
     ) -> None:
         """Handle the arrival of a payload that an IHave had announced.
 
-        The delay since the IHave adjusts the Graft timeout. If another neighbor keeps announcing much lower
-        hop counts, it replaces ``sender`` as an eager peer.
+        We use the delay since the IHave to adapt the Graft timeout. If another neighbor is repeatedly closer
+        to the publisher than ``sender``, we make that neighbor eager and ``sender`` lazy.
         """
         message_id = onward.id
         if missing.asked == sender:
@@ -570,8 +581,8 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # Send the Graft even if we already treat ``best`` as eager (iroh-gossip does not). Its IHave shows
-        # that it still treats us as lazy.
+        # ``best`` sent an IHave, so it treats us as lazy. Unlike iroh-gossip, we therefore send the Graft
+        # even if our side of the link is already eager.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))

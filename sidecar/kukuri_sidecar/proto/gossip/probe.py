@@ -23,14 +23,15 @@ from kukuri_sidecar.proto.gossip.limits import TopicCounters
 from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-PROBE_ROUND = 1  # The hop count in the IHaves that we send to detect partitions. Any plausible value will do.
-# To detect network partitions, we periodically contact a non-neighbor. One time in this many we pick it from
-# the passive view; otherwise we pick a known topic member outside that view.
+PROBE_ROUND = 1  # The hop count in the IHaves that this module sends. Any plausible value will do.
+# On average, every fourth partition probe goes to a peer in the passive view. The other probes go to known
+# topic members outside both views.
 KNOWN_EVERY = 4
-# To detect partitions we send a non-neighbor an IHave every 20 s. Remembering this many recipients is ample,
-# because an answer arrives within a second.
+# We track this many unanswered partition probes. That is ample, because we send one every 20 s and any answer
+# arrives within a second.
 MAX_PROBED = 16
-# Intervals vary by 25 % either way, so that nodes do not all check for partitions at the same time.
+# Total width of the jitter on probe intervals: 0.5 means -25 % to +25 %. Jitter keeps nodes from all probing
+# at the same time.
 SPREAD = 0.5
 
 
@@ -72,8 +73,8 @@ class Probe:
         self._members: dict[EndpointId, _Member] = {}
         # Ordered set of the topic members that peer discovery has found, oldest first.
         self._discovered: dict[EndpointId, None] = {}
-        # Recent messages, as (time seen, id), oldest first and at most one per second. We announce them to
-        # non-neighbors to detect partitions.
+        # Recent messages, as (time seen, id), oldest first and at most one per second. A peer that lacks such
+        # a message is probably in another partition.
         self._messages: deque[tuple[float, MessageId]] = deque()
         # The IHaves that we sent to detect partitions, oldest first. Key: the recipient. Value: the announced
         # message id.
@@ -81,16 +82,16 @@ class Probe:
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        # Do not call ``note_message`` before this time; one message id per second is enough.
+        # The earliest time for the next call to ``note_message``, which samples one message id per second.
         self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
     # --- remembering messages and peers, to detect network partitions later ------------------------------
 
     def note_message(self, message_id: MessageId, now: float) -> None:
-        """Remember a message id, which we may later announce to a non-neighbor to detect a partition.
+        """Remember a message id. If a peer later turns out to lack this message, we suspect a partition.
 
-        One id per second is enough, so call this only if ``now >= note_at``.
+        We sample one id per second, so call this only if ``now >= note_at``.
         """
         self.note_at = now + 1.0
         self._messages.append((now, message_id))
@@ -110,12 +111,12 @@ class Probe:
             member.data = data
 
     def forget(self, peer: EndpointId) -> None:
-        """Stop contacting ``peer`` to detect partitions, because it has left the topic or is blocked."""
+        """Stop probing ``peer``, because it has left the topic or is blocked."""
         self._members.pop(peer, None)
         self._discovered.pop(peer, None)
 
     def discovered(self, peers: Iterable[EndpointId]) -> None:
-        """Remember newly discovered topic members, to test later whether a partition cuts them off."""
+        """Remember newly discovered topic members, to test later whether they are in another partition."""
         for peer in peers:
             self._discovered.pop(peer, None)
             self._discovered[peer] = None
@@ -158,9 +159,10 @@ class Probe:
     # --- periodically checking for a network partition ---------------------------------------------------
 
     def on_deadline(self, now: float, membership: HyParView, out: list[GossipEffect]) -> None:
-        """Announce a recent message to one non-neighbor, to find out whether a partition separates us.
+        """Probe for a partition by sending one non-neighbor an IHave for a recent message.
 
-        If we have no neighbors or no message to announce, we may send a rate-limited Join instead.
+        If the peer requests the message, it missed the broadcast and is probably in another partition. If we
+        have no neighbors or no recent message, we may send a rate-limited Join instead.
         """
         config = self._config
         is_lonely = not membership.active
@@ -203,7 +205,7 @@ class Probe:
             out.append(PeerDataLearned(target, member.data))
 
     def _message(self, now: float) -> MessageId | None:
-        """Return the id of the newest message that should have reached the whole topic by now, if any."""
+        """Return the id of the newest message that every topic member should have by now, if any."""
         config = self._config
         for at, message_id in reversed(self._messages):
             if now >= at + config.min_age_s:

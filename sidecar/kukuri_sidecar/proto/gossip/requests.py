@@ -8,7 +8,8 @@ from msgspec import Struct
 
 from kukuri_sidecar.wire.ids import EndpointId
 
-# If a request's timer fires this late, our own process has stalled, so we give the peer more time to answer.
+# If a request's timer is late by at least this many seconds, our own process has stalled. We then give the
+# peer more time to answer.
 STALL_S = 0.2
 
 
@@ -24,7 +25,7 @@ class Request(Struct):
 class Requests(dict[EndpointId, Request]):
     """Pending Neighbor requests by peer, oldest first.
 
-    If our process stalls past a deadline, the request gets another ``timeout_s`` seconds.
+    A request that times out while our own process is stalled gets another ``timeout_s`` seconds.
     """
 
     __slots__ = ("_timeout_s",)

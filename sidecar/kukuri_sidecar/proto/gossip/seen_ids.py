@@ -18,9 +18,9 @@ LAG_S = 5.0
 class SeenIds:
     """Ids of one topic's messages in order of arrival, kept for ``keep_s`` seconds.
 
-    Under heavy load there are tens of thousands of ids. Separate objects would fragment the heap, so the ids
-    are packed into a few arrays, at 18 bytes each. Only 74 bits of an id are compared, which is still too
-    many for an attacker to craft a message that matches a given id.
+    Under heavy load there are tens of thousands of ids. Separate objects would fragment the heap, so we pack
+    the ids into a few arrays. An entry takes 18 bytes: 8 for the arrival time and 10 for the id, truncated to
+    74 bits. At that length, an attacker cannot feasibly craft a message that matches a given id.
     """
 
     __slots__ = ("_buckets", "_came_at", "_expired", "_keep_s", "_prefixes")

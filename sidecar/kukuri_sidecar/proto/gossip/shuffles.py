@@ -49,14 +49,15 @@ class ShuffleBuilder:
         peers = sample(self._rng, [p for p in self._passive if p not in named], count - len(nodes))
         left = count - len(nodes) - len(peers)
         peers += sample(self._rng, [p for p in self._active if p not in named], left)
-        # The numbers are the encoded sizes of a ShuffleReply's type tags and peer count.
+        # A ShuffleReply needs 2 bytes for its type tags and 1 byte for the peer count.
         nodes += self._fit(peers, 2 + 1 + sum(map(_size, nodes)))
         return ShuffleReply(tuple(nodes))
 
     def _fit(self, peers: list[EndpointId], used: int) -> tuple[PeerWithData, ...]:
-        """Return the ``peers`` that fit into a frame with their addresses; ``used`` bytes are already taken.
+        """Pair each peer with its addresses, and return as many pairs as fit into the frame.
 
-        iroh-gossip lacks this check, and stops sending when one of its frames is too large.
+        ``used`` is the number of bytes already in the frame. iroh-gossip lacks this size check, and stops
+        sending when one of its frames is too large.
         """
         nodes = []
         for peer in peers:

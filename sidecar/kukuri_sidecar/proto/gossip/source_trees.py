@@ -1,8 +1,8 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
 A publisher's first small message is flooded. A neighbor that sends us a duplicate has another upstream peer,
-so we do not forward the publisher's later messages to that neighbor. A neighbor that depends on us sends no
-duplicate and stays in the tree. The remaining links reach every peer without any control messages.
+so we stop forwarding the publisher's messages to that neighbor. A neighbor that depends on us sends no
+duplicate, so we keep forwarding to it. This builds a spanning tree without any control messages.
 """
 
 from __future__ import annotations
@@ -12,22 +12,24 @@ from math import inf
 from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# Each publisher has its own broadcast tree. We track this many trees over all topics, and flood the messages
-# of any other tree.
+# Each publisher has its own broadcast tree. We track at most this many trees across all topics. Beyond that,
+# we forget the oldest tree and flood its messages.
 MAX_TREES = 1_024
-# A publisher rebuilds its broadcast tree after this many messages, to adapt to changed neighbors.
+# A publisher floods one message to find the shortest paths, and its next messages follow those paths. It
+# floods again after this many messages, because neighbors change.
 MESSAGES = 16
-# After being idle for this long, a publisher rebuilds its broadcast tree, because links may have broken.
+# After being idle for this long, a publisher floods its next message, because the old paths may have broken.
 SILENCE_S = 30.0
-# We normally skip a neighbor that gets a publisher's messages from another peer. If the neighbor misses a
-# payload, that peer may be unreliable, so we stop skipping the neighbor for this long.
+# If a neighbor misses a payload, we forward all payloads to it for this long, instead of relying on other
+# peers to deliver them.
 DOUBT_S = 60.0
 
 
 class SourceTrees:
-    """Tracks which neighbors get a publisher's messages from another peer, so that we need not forward them.
+    """Tracks which neighbors get a publisher's messages from another peer.
 
-    One instance serves all topics, because the id of a publisher's broadcast tree is unique across topics.
+    We skip those neighbors when we forward that publisher's messages. One instance serves all topics, because
+    each publisher's broadcast tree has an id that is unique across topics.
     """
 
     __slots__ = ("_doubted", "_served")
@@ -46,8 +48,8 @@ class SourceTrees:
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
         """Record a duplicate from ``sender``, which shows that ``sender`` has another upstream peer.
 
-        Only the flooded message that starts a publisher's broadcast tree counts. We then stop forwarding that
-        tree's messages to ``sender``.
+        Each publisher builds its own broadcast tree by flooding one message. A duplicate of that message
+        removes our link to ``sender`` from the tree. Other duplicates have no effect.
         """
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
@@ -60,14 +62,14 @@ class SourceTrees:
         served.add(sender)
 
     def served(self, message: Gossip) -> set[EndpointId] | None:
-        """Return the neighbors that get ``message`` from another peer, so that we need not forward it.
+        """Return the neighbors that get ``message`` from another peer and need no copy from us.
 
         Returns None if we know nothing about the publisher's broadcast tree.
         """
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Stop assuming that ``peer`` gets messages from other peers, so that we forward them all again."""
+        """Resume forwarding every publisher's messages to ``peer``."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
@@ -82,7 +84,11 @@ class SourceTrees:
 
 
 class OwnTree:
-    """Decides when our own messages in a topic start a new broadcast tree, and assigns the tree's id."""
+    """Assigns a tree id to each message that we publish in a topic.
+
+    Messages with the same tree id follow the same broadcast tree. We change the id regularly, so that peers
+    build a fresh tree from their current links.
+    """
 
     __slots__ = ("_last_at", "_left", "_tree")
 

@@ -101,9 +101,9 @@ class GossipCore:
         self._accept = accept or _accept_all
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
-        self._past = TopicCounters()  # This is the sum of the counters of all topics that we have left.
-        # The message ids seen in topics that we have left. After a rejoin they tell us which messages peers
-        # would still drop as duplicates.
+        self._past = TopicCounters()  # Summed counters of the topics that we have quit.
+        # Message ids that we saw before quitting a topic. Peers still remember these ids, so if we rejoin and
+        # publish the same message, they drop it as a duplicate.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
         self._policy = PeerPolicy({}, {})
@@ -201,7 +201,10 @@ class GossipCore:
         return sum(len(tree.eager) for tree in trees), sum(len(tree.lazy) for tree in trees)
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return (current usage, limit) by limit name. For a per-topic limit, report the highest usage."""
+        """Map the name of each resource limit to (current usage, maximum).
+
+        For a per-topic limit, report the topic with the highest usage.
+        """
         config = self._config.broadcast
         levels: dict[str, tuple[int, int]] = {}
         for topic in self._topics.values():

@@ -8,9 +8,11 @@ from math import inf
 
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-# Limit on tracked announcements; beyond it the oldest are dropped without penalizing their senders.
+# We penalize peers that announce a payload but never deliver it. We track at most this many undelivered
+# announcements, and forget the oldest without a penalty.
 MAX_UNKEPT = 2_000
-# Limit on the peers whose last payload delivery we remember. It is higher than the connection limit.
+# We remember when each peer last delivered a payload, for up to this many peers. That is enough for all
+# connected peers.
 MAX_BRINGERS = 256
 # If our timer fires this late, our own process has stalled, so we do not blame peers for missing payloads.
 OWN_DELAY_S = 1.0
@@ -49,7 +51,11 @@ class UndeliveredAnnouncements:
         self._update_due()
 
     def brought(self, peer: EndpointId, now: float) -> None:
-        """Record that ``peer`` delivered a payload, so that we do not blame it for earlier IHaves."""
+        """Record that ``peer`` delivered a payload.
+
+        We then do not penalize ``peer`` for earlier IHaves whose payloads never arrive. It may just be
+        overloaded.
+        """
         self._brought_at.pop(peer, None)
         if len(self._brought_at) >= MAX_BRINGERS:
             del self._brought_at[next(iter(self._brought_at))]

@@ -24,9 +24,11 @@ TOMBSTONE = b""
 class Archive:
     """Stores a topic's newest messages, up to ``limits``, and detects duplicates.
 
-    Gossip may deliver a message again until it is ``live_ms`` old, so an evicted message leaves a tombstone
-    until then. The newest tombstone never expires, because it stops us from fetching or storing older
-    messages again.
+    An evicted message leaves a tombstone, because gossip may deliver the message again until it is
+    ``live_ms`` old.
+
+    The newest tombstone also serves as a watermark: we neither fetch nor store any older message. We always
+    keep that tombstone. The others expire when their messages are ``live_ms`` old.
     """
 
     def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -69,22 +71,26 @@ class Archive:
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # If our clock was set back, some tombstones have future timestamps. Drop those tombstones, or ``add``
-        # would discard every current message as too old.
+        # Drop tombstones dated in the future, which appear when our clock is set back. ``add`` discards any
+        # message older than the newest tombstone, so such a tombstone would block all current messages.
         while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
             del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
             del self.rows[tombstones.pop(0)]
 
     def floor(self, wall_ms: int) -> bytes:
-        """Return the retention cutoff. Only messages with a greater sort key are new enough to be stored."""
+        """Return the retention cutoff, as a message key.
+
+        Keys sort by timestamp. A message is new enough to store only if its key is greater than the cutoff.
+        """
         oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
         return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
 
     def newest_first(self, before: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (sort key, signed message) pairs, newest first.
+        """Yield (position, signed message) pairs, newest first.
 
-        If ``before`` is given, yield only the messages with a smaller sort key.
+        A position is a key that sorts messages by timestamp. If ``before`` is given, yield only the messages
+        before that position.
         """
         end = len(self._kept) if before is None else bisect_left(self._kept, before)
         for position in reversed(self._kept[:end]):
@@ -93,8 +99,9 @@ class Archive:
     def ranges(self) -> tuple[SeqRange, ...]:
         """Summarise the stored messages, so that a neighbour can skip them when it sends us history.
 
-        Each range is (author id + session id, first sequence number, last sequence number). At most
-        ``MAX_RANGES`` ranges are returned, so the neighbour may still send some duplicates.
+        Each range is (sender, first sequence number, last sequence number). The sender is the author's id
+        plus a random number that changes when the author restarts. At most ``MAX_RANGES`` ranges are
+        returned, so the neighbour may still send some duplicates.
         """
         ranges: list[SeqRange] = []
         for session, seq in sorted(map(numbering_of, self._kept)):
@@ -105,7 +112,7 @@ class Archive:
         return tuple(ranges[:MAX_RANGES])
 
     def missing(self, request: HistoryRequest) -> Iterator[bytes]:
-        """Yield the sort keys of the messages that the requester lacks, newest first.
+        """Yield the key of each stored message that the requester lacks, newest first.
 
         Stops at the request's limits on message count and total size.
         """

@@ -77,8 +77,8 @@ class HistoryExchange(Struct):
     def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
         """Start answering the history request of ``peer``, abandoning any earlier request from that peer.
 
-        Only peers that store history send requests. We therefore request history from ``peer`` in turn,
-        unless that is already scheduled.
+        A peer that requests history also stores it, and may have messages that we lack. So we schedule a
+        request to ``peer`` too, unless one is already scheduled.
         """
         if partner := self.partners.get(peer):
             partner.request, partner.unsent = request, None
@@ -110,7 +110,10 @@ class HistoryExchange(Struct):
         return fresh
 
     def deadline(self) -> float:
-        """Return when ``poll`` should next run. The time stays in the past while congestion blocks a send."""
+        """Return the deadline for the next ``poll``.
+
+        While congestion blocks a send, the result is earlier than the current time.
+        """
         times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
         return min(times, default=inf)
 

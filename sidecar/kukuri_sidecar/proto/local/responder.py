@@ -34,8 +34,8 @@ TAU_S = 0.7  # Initial query interval, as in ``Discoverer::new_interactive`` of 
 # A node suppresses its mDNS answer once this many other nodes have answered the same query. The Rust crate
 # swarm-discovery uses the same threshold.
 ENOUGH_ANSWERS = 2
-# Nodes spread their mDNS answers with random delays. About ``ENOUGH_ANSWERS`` answers fall into each interval
-# of this length (swarm-discovery's RESPONSE_DELAY).
+# Each node delays its mDNS answer by a random time of up to ``ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS``. The
+# answer rate is thus the same for any number of nodes. swarm-discovery calls this constant RESPONSE_DELAY.
 ANSWER_DELAY_S = 0.1
 LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
 # A node that has just answered an mDNS query delays its next answer, so that other nodes get a turn. The
@@ -72,8 +72,8 @@ class Look(Struct, frozen=True):
     Send this event to look up an endpoint, or after a network change.
     """
 
-    # The endpoint to look up, or None for a general query. The query asks this endpoint to answer even if
-    # other nodes answer first. Rust iroh nodes ignore that request.
+    # The endpoint to look up, or None for a general query. Normally only a few nodes answer each query, but a
+    # node that the query names always answers. Rust iroh nodes do not support this extension.
     wanted: EndpointId | None = None
 
 
@@ -196,10 +196,11 @@ class LocalCore:
             if now >= self._announced_at + TAU_S:
                 self._schedule_answer(None, now)
             else:
-                # Do not answer our own query, because we have just announced our record. A needless answer
-                # from us could make another node suppress its answer.
+                # Skip the announcement that normally follows our query, because we have just sent one. Only
+                # the first few nodes get to answer a query, so a repeat could take another node's turn.
                 self._finish_query(now)
-        # Loop, because records expire sooner in a smaller cache: removing one record can expire others.
+        # Nodes take turns answering. With fewer nodes each answers more often, so we give records a shorter
+        # lifetime. Removing one record can therefore expire others, so we loop.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
@@ -260,9 +261,10 @@ class LocalCore:
         return SendMulticast(encode_question(self._wanted, salt))
 
     def _schedule_answer(self, is_ipv6: bool | None, now: float) -> None:
-        """Schedule our answer to an mDNS query. The answer is cancelled if enough other nodes answer first.
+        """Schedule our answer to an mDNS query. Queries that arrive in the meantime share this answer.
 
-        Queries that arrive in the meantime share this answer.
+        To limit multicast traffic, only a few nodes answer each query. We cancel our answer if enough other
+        nodes answer first.
         """
         self._families[is_ipv6] = None
         if self._answer_at == inf:
@@ -282,7 +284,7 @@ class LocalCore:
         return self._extra_delay_s + self._rng.random() * ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS
 
     def _finish_query(self, now: float) -> None:
-        """Clear the pending answer and schedule our next query, with exponential backoff."""
+        """Clear our scheduled answer, if any, and schedule our next query with exponential backoff."""
         self._answer_at = inf
         self._families.clear()
         self._must_answer = False
@@ -294,7 +296,7 @@ class LocalCore:
         """Return how long a cached mDNS record stays valid, which is at least ``TTL_S``.
 
         Nodes take turns answering queries, so each node answers less often on a larger network. A record
-        lasts for three of the expected intervals between one node's answers.
+        expires when its node has missed about three turns.
         """
         return max(TTL_S, 3 * REST_S * (len(self.cache) + 1) / ENOUGH_ANSWERS)
 

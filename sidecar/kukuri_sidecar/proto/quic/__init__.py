@@ -3,13 +3,16 @@
 This package does no I/O: the caller passes in datagrams and the current time. It implements RFC 9000, 9001,
 9002 and 7250 and is compatible with iroh. Start reading at ``limits``, ``endpoint`` and ``connection``.
 
-``endpoint``, ``connection`` and ``admission`` manage the connections: they limit unfinished handshakes, send
-Retry packets and stateless resets, and dial several addresses at once. Closed connections are freed
-explicitly, because garbage collection is too slow during a flood.
+``endpoint``, ``connection`` and ``admission`` manage the connections. They dial several addresses at once and
+send stateless resets. To withstand floods, they limit unfinished handshakes, send Retry packets, and free
+closed connections without waiting for the garbage collector.
 
-Other modules subclass aioquic. ``rpk`` authenticates both sides by raw public keys. ``bounded`` grants flow
-control credit only for data that the application has read. ``congestion`` tolerates random loss.
-``multipath`` and ``migration`` implement the QUIC extensions needed to reach an iroh node behind a NAT.
+Other modules subclass aioquic:
+
+- ``rpk`` authenticates both sides by raw public keys.
+- ``bounded`` grants flow control credit only for data that the application has read.
+- ``congestion`` tolerates random loss.
+- ``multipath`` and ``migration`` implement the QUIC extensions needed to reach an iroh node behind a NAT.
 
 ``fast_receive``, ``fast_send`` and ``fast_acks`` process common packets in a fifth of aioquic's CPU time and
 leave all other packets to aioquic. Tests compare these fast paths with aioquic on the same packets.
@@ -38,7 +41,7 @@ with left_out(
         "OpenSSL": {"crypto": None},
         "aioquic.quic.logger": {"QuicLogger": object, "QuicLoggerTrace": object},  # We write no qlog.
         "certifi": {},
-        # cryptography imports its SSH functions eagerly. We never use them, so this stub makes each None.
+        # cryptography imports SSH functions that we never use. This stub returns None for every name.
         "cryptography.hazmat.primitives.serialization.ssh": {"__getattr__": lambda _name: None},
         "cryptography.x509": {"Certificate": object},  # aioquic's type annotations need this name to exist.
         "service_identity": {},

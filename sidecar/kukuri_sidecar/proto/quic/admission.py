@@ -275,8 +275,8 @@ def is_loopback(host: str) -> bool:
 def prefix_of(host: str) -> str:
     """Return the IPv4 /24 or IPv6 /48 prefix of an address, as the key for per-network limits.
 
-    ``host`` must be in canonical form, as sockets report it. The ``ipaddress`` module is too slow here,
-    because each Initial packet causes a call for every inbound connection.
+    ``host`` must be in canonical form, as sockets report it. The ``ipaddress`` module is too slow here: to
+    admit one client, we compute the prefixes of all connected clients.
     """
     if ":" not in host:
         return host.rpartition(".")[0]

@@ -1,15 +1,15 @@
 """QuicConnection with bounded memory: flow control credit follows what the application has consumed.
 
 This is a security boundary. aioquic grants credit as soon as data arrives in order, even if the application
-never reads it, and buffers 512 KiB per epoch before the peer is authenticated. The limits here:
+never reads it, and buffers 512 KiB per epoch before the peer is authenticated. We enforce these limits:
 
-    connection credit  = bytes consumed + connection window
-    stream credit      = bytes consumed of that stream + stream window
-    reassembly buffers <= connection window together, because flow control counts gaps like data
-    ranges             <= 256 per stream (aioquic also limits them to 64 plus one per KiB buffered)
-    CRYPTO             <= 64 KiB and 64 ranges per epoch, ever
+- The peer may send one window beyond what the application has consumed, per stream and per connection.
+- The total size of the reassembly buffers is at most the connection window, because gaps use up credit too.
+- A stream buffers at most 256 out-of-order byte ranges. aioquic alone would allow 64 ranges plus one for each
+  buffered KiB.
+- Each epoch accepts at most 64 KiB of CRYPTO data in total, and buffers at most 64 out-of-order byte ranges.
 
-Credit is announced in steps of half a window: one small frame per 128 KiB of a stream.
+We grant credit in steps of half a window, which costs one small frame per 128 KiB of a stream.
 """
 
 from __future__ import annotations
@@ -55,7 +55,8 @@ MAX_SIZES = 64  # We remember the acknowledged byte count of this many ended str
 
 
 # After the handshake, these empty placeholders replace a connection's Initial and Handshake keys and buffers.
-# Sharing them is safe: without keys, aioquic drops a packet before it modifies anything.
+# All connections can share the placeholders: aioquic never modifies them, because it drops packets for which
+# it has no keys.
 _NO_KEYS = CryptoPair()
 _NO_PACKETS = QuicPacketSpace()
 _NO_PACKETS.discarded = True
@@ -89,7 +90,7 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # How long the peer delayed its latest ACK, after receiving our oldest unacknowledged packet.
+        # The delay of the peer's latest ACK, counted from when the oldest newly acknowledged packet arrived.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
@@ -139,7 +140,7 @@ class BoundedConnection(QuicConnection):
         return bool(self._handshake_confirmed)
 
     def end_handshake(self) -> None:
-        """Free the handshake's keys and buffers, which take over half the memory of an idle connection.
+        """Free the handshake's keys and buffers, which use more than half of an idle connection's memory.
 
         Call this only after the handshake is confirmed.
         """
@@ -341,7 +342,10 @@ class BoundedConnection(QuicConnection):
             stream.max_stream_data_local = reading.consumed + window
 
     def stop_receiving(self, stream_id: int, code: int) -> None:
-        """Ask the peer to stop (STOP_SENDING); unread and later data is dropped, and its credit returned."""
+        """Send STOP_SENDING, and discard the stream's unread data and any data that still arrives.
+
+        Discarded bytes count as consumed for the connection's flow control.
+        """
         stream = self._streams.get(stream_id)
         if stream is None or stream.receiver.is_finished or not self._stream_can_receive(stream_id):
             return
@@ -405,7 +409,10 @@ class BoundedConnection(QuicConnection):
         return True
 
     def backlog(self, stream_id: int | None) -> int:
-        """Return the queued and unacknowledged bytes of a stream, or of all streams if the id is None."""
+        """Return the size in bytes of a stream's send buffer: unsent data plus data that awaits an ACK.
+
+        If ``stream_id`` is None, return the total of all streams.
+        """
         if stream_id is None:
             return sum([_backlog(stream) for stream in self._streams.values()])
         stream = self._streams.get(stream_id)
@@ -468,8 +475,8 @@ class BoundedConnection(QuicConnection):
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
         # Typed Any because ``sent_time`` is declared optional, although it is always set here.
         sent: Any = self._spaces[context.epoch].sent_packets
-        # The ACK Delay field covers only the largest acknowledged packet. Our oldest outstanding packet
-        # waited longer, so add the difference between their send times.
+        # We want the longest time that any packet waited at the peer for this ACK. The ACK Delay field gives
+        # the wait of the newest packet, so add the time between sending the oldest and the newest.
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)

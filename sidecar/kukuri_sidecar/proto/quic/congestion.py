@@ -1,16 +1,19 @@
 """Loss-tolerant congestion control: models the path instead of halving the window on every random loss.
 
-    window = gain / (1 - chance loss) * (largest delivery rate of the last 10 rounds) * (smallest RTT)
+    window = gain * bandwidth * minimum RTT / (1 - chance loss)
 
-A round lasts one smallest RTT. *Chance loss* is the path's random loss rate. It is estimated as the lowest
-loss rate of the recent rounds, because random loss occurs in every round and congestion loss does not. The
-window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
+- The gain is a factor that cycles around 1 to probe for more bandwidth, as in BBR.
+- The bandwidth is the highest delivery rate of the last 10 round trips ("rounds").
+- Chance loss is the path's random loss rate. We estimate it as the lowest loss rate of the recent rounds,
+  because random loss occurs in every round and congestion loss does not.
+
+The window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
 acknowledged at once.
 
-At 1 % loss, 50 ms and 1,000 messages/s, the 99th percentile of delivery times is 0.1 s, against 8.7 s with
-Reno. Competing with Cubic, this controller takes half of the bandwidth if the bottleneck has a 100 ms queue,
-and most of the bandwidth with a 20 ms queue (tests/proto/quic/test_congestion.py). It has not been tested
-with traffic policers or very large bandwidth-delay products.
+With 1 % loss, a 50 ms RTT and 1,000 messages/s, the 99th percentile of delivery times is 0.1 s, against 8.7 s
+with Reno. Competing with Cubic, this controller takes half of the bandwidth if the bottleneck has a 100 ms
+queue, and most of the bandwidth with a 20 ms queue (tests/proto/quic/test_congestion.py). It has not been
+tested with traffic policers or very large bandwidth-delay products.
 """
 
 from __future__ import annotations
@@ -49,13 +52,15 @@ GAIN_CYCLE = (
 CHANCE_LOSS_TOLERANCE = 0.02
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
-ROUNDS = 10  # Bandwidth, random loss and ACK bursts are estimated over this many recent rounds.
-# These constants detect an overflow of the bottleneck queue. The tolerated loss rate is OVERRUN_FACTOR *
-# random loss rate + OVERRUN_LOSS. A round must exceed that rate by OVERRUN_SIGMAS standard deviations to
-# count as an overflow. Without this margin, false alarms delayed small flows by seconds at 5 % random loss.
+ROUNDS = 10  # We estimate bandwidth, random loss and ACK aggregation over this many recent round trips.
+# We assume that the bottleneck queue has overflowed if the loss rate of a round trip exceeds
+#
+#     OVERRUN_FACTOR * random_loss_rate + OVERRUN_LOSS + OVERRUN_SIGMAS * standard_deviation
+#
+# Without the last term, false alarms delayed small flows by seconds at 5 % random loss.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
-# After a queue overflow the window is capped at OVERRUN_CUT times its size, as in BBRv2. The cap then grows
-# by the factor CEILING_GROWTH per round, so the window recovers in about thirty rounds.
+# After a queue overflow we cap the window at ``OVERRUN_CUT * window``, as in BBRv2. Each round trip then
+# multiplies the cap by CEILING_GROWTH and adds one packet, so the window recovers within 20 round trips.
 OVERRUN_CUT, CEILING_GROWTH = 0.7, 1.02
 FLOOR_PACKETS = 16  # Minimum congestion window, so that a burst of losses cannot stall a slow sender.
 HEADROOM_PACKETS = 4
@@ -88,7 +93,7 @@ class BandwidthModel(QuicCongestionControl):
         self._acked_at = -inf
         self._losses: list[float] = []  # Loss rate of each recent round that had enough packets to measure.
         self._cycle = 0
-        self._ceiling = inf  # Cap on the window, which is lowered when the bottleneck queue overflows.
+        self._ceiling = inf  # Cap on the window. We lower the cap when the bottleneck queue overflows.
         self._is_startup = True
         self._plateau_rounds = 0
         self._plateau_bandwidth = 0.0
@@ -124,8 +129,8 @@ class BandwidthModel(QuicCongestionControl):
 
     def on_bytes_acked(self, size: int, now: float) -> None:
         """Record ``size`` acknowledged bytes, and recompute the window if a round trip has passed."""
-        # Several ACKs may arrive together. Check for an application-limited sender only on the first ACK: it
-        # reduces the bytes in flight, so even a full window looks underused afterwards.
+        # When several ACKs arrive together, check only on the first whether we are application-limited. Each
+        # ACK reduces the bytes in flight, so a later check would mistake a full window for an underused one.
         if now != self._acked_at:
             self._acked_at, self._burst = now, 0
             if self.bytes_in_flight * APP_LIMITED_FILL < self.congestion_window:
@@ -154,8 +159,8 @@ class BandwidthModel(QuicCongestionControl):
         best = max(self._bandwidths)
         chance_loss = min(self._losses, default=0.0)
         # An application-limited round underestimates the bandwidth, so it must not shrink the window or end
-        # start-up. The exception is a round whose loss exceeds the random loss rate, which indicates
-        # congestion.
+        # start-up. But if the round's loss rate exceeds the random loss rate, the path is congested and we
+        # treat the round like any other.
         is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:

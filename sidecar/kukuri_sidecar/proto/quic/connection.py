@@ -161,7 +161,7 @@ class ConnectionCore:
             paths.handshake_received(address, now)
         elif paths.migration is not None:
             paths.migration.received(address, now)
-        elif may_move and quic.newest_packet > newest:  # Only an authenticated packet raises this number.
+        elif may_move and quic.newest_packet > newest:  # A forged packet cannot advance ``newest_packet``.
             paths.follow(address)
 
     def collect(self, now: float) -> None:
@@ -271,14 +271,16 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._paths.stalls_at(self._table.limits.dial_stall_s))
         else:
-            # Recompute the cached keep-alive and dead-peer deadlines only if they may precede aioquic's
-            # timer. A stale value is safe, because traffic only postpones these deadlines.
+            # ``_liveness_due`` caches the time of the next keep-alive or dead-peer timeout. Traffic can only
+            # postpone these events. So if aioquic's timer precedes the cached time, we need not refresh the
+            # cache.
             if timer >= self._liveness_due:
                 self._liveness_due = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._liveness_due)
         if migration is not None:
             self.due = min(self.due, migration.due)
-        # Sending may have issued connection ids or rolled back a failed migration, so collect those events.
+        # aioquic may have issued connection ids, and ``migration.transmit`` may have returned to the previous
+        # path after a timeout. Collect the resulting events.
         if quic.has_events or probes:
             self.collect(now)
         return flight + trials if dial is None else [*probes, *dial.route(flight), *trials]
@@ -302,7 +304,7 @@ class ConnectionCore:
         self._is_broken = False
 
     def give_up_responder(self) -> bool:
-        """Record why the handshake failed, and stop dialling the address that answered it.
+        """Record why the handshake failed, and stop dialling the address on which it failed.
 
         Returns True if the dial should be retried with the remaining addresses.
         """
@@ -318,7 +320,7 @@ class ConnectionCore:
         return self._failure or HandshakeFailed("the handshake failed", reason="")
 
     def unreachable(self, address: Address) -> None:
-        """Stop using ``address``, which has no route; the dial ends when no candidate is left."""
+        """Stop dialling ``address``, which has no route. The dial fails if no other address is left."""
         dial = self._paths.dial
         if self.phase is Phase.HANDSHAKING and dial is not None and not dial.drop(address):
             self._is_given_up = True
@@ -427,7 +429,10 @@ class ConnectionCore:
         self._touch()
 
     def backlog(self, stream_id: int | None) -> int:
-        """Return the queued and unacknowledged bytes of a stream, or of all streams if the id is None."""
+        """Return the size in bytes of a stream's send buffer: unsent data plus data that awaits an ACK.
+
+        If ``stream_id`` is None, return the total of all streams.
+        """
         return 0 if self.is_closed else self._quic.backlog(stream_id)
 
     def acked(self, stream_id: int) -> int:
@@ -436,7 +441,10 @@ class ConnectionCore:
 
     @property
     def answer_delay_s(self) -> float:
-        """How long the peer delayed its latest ACK, after receiving our oldest unacknowledged packet."""
+        """How long the peer waited before sending its latest ACK.
+
+        If the ACK covers several new packets, the wait starts at the arrival of the first.
+        """
         return self._quic.answer_delay_s
 
     def acknowledge_late(self) -> None:
@@ -447,7 +455,7 @@ class ConnectionCore:
         self._quic.acknowledge_late()
 
     def hasten_ack(self) -> None:
-        """Request an immediate ACK by sending a PING, which our implementation acknowledges at once."""
+        """Send a PING to get an ACK sooner. A peer that runs this program acknowledges a PING at once."""
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)
             self._touch()
@@ -477,8 +485,8 @@ class ConnectionCore:
     def ping(self, now: float) -> None:
         """Ping the peer after our address has changed, and close the connection if no reply arrives soon.
 
-        The ping can succeed only if we are the client, because QUIC does not let a server migrate to a new
-        address.
+        If we are the client, the ping migrates the connection to our new address. A QUIC server cannot
+        migrate, so as the server we ping only to detect a dead connection quickly.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._quic.send_ping(0)

@@ -32,7 +32,7 @@ class QuicCounters(Struct):
     foreign_address: int = 0
     resets_sent: int = 0
     resets_received: int = 0
-    datagram_frames: int = 0  # QUIC DATAGRAM frames that were dropped as too long
+    datagram_frames: int = 0  # incoming QUIC DATAGRAM frames that we dropped because they were too long
     dropped_writes: int = 0  # sends on a stream or connection that had ended
 
     library_errors: int = 0  # exceptions raised by aioquic, each of which ended a connection

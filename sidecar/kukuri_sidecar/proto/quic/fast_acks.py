@@ -1,7 +1,7 @@
 """Processes acknowledged packets in batches, which is faster than aioquic's per-packet bookkeeping.
 
-The largest packet of each ACK range is still left to aioquic, so that its RTT estimation and loss detection
-keep working. The other packets of the range are marked as delivered here.
+aioquic still handles the highest-numbered packet of each ACK range, so that its RTT estimation and loss
+detection keep working. This module marks the other packets of the range as delivered.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 It saves CPU time by running fewer Python operations per packet than aioquic. Other packets are passed to
 aioquic untouched. If a packet has a frame that the fast path cannot handle, aioquic processes that frame and
-the rest of the packet. This includes stream data that is out of order or exceeds flow control, so the limits
-of ``bounded.py`` still apply.
+the rest of the packet. For example, aioquic gets all stream data that is out of order or exceeds flow
+control, so the limits of ``bounded.py`` still apply.
 """
 
 from __future__ import annotations
@@ -39,16 +39,16 @@ STREAM_WITHOUT_END, ACK = 0x08, 0x02
 IDLE_REFRESH_S = 1.0
 # Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
-# Once more than this many packets await our ACK, we cut the ACK delay from ``lone_ack_s`` to ``ack_delay_s``.
+# We shorten the ACK delay (to 5 ms by default) once more than this many packets await our ACK.
 LONE_PACKETS = 4
-# A datagram of at least this size counts as full (QUIC's minimum MTU is 1,200 bytes). A full datagram
-# suggests that the sender has more data queued.
+# A datagram of at least this size counts as full, which suggests that the sender has more data queued. The
+# threshold leaves a 50-byte margin below QUIC's minimum MTU of 1,200 bytes.
 FULL_BYTES = 1_150
 VARINT_MASKS = (0x3F, 0x3FFF, 0x3FFF_FFFF, 0x3FFF_FFFF_FFFF_FFFF)
 
 
 class StreamRun(QuicEvent):
-    """Event that merges the data of consecutive STREAM frames of one stream, to save per-frame events."""
+    """Event with the data of consecutive STREAM frames of one stream. Merging avoids one event per frame."""
 
     __slots__ = ("parts", "size", "stream_id")
 
@@ -114,8 +114,8 @@ class FastReceive(MultipathConnection):
     def acknowledge_late(self) -> None:
         """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
 
-        We still acknowledge sooner once several packets await an ACK. A peer running our implementation
-        therefore never stalls: its minimum congestion window holds more packets than that.
+        We still use the short delay once more than 4 packets (``LONE_PACKETS``) await an ACK. A peer that
+        runs this program therefore does not stall, because its minimum congestion window is 16 packets.
         """
         super().acknowledge_late()
         self._full_bytes = inf
@@ -154,8 +154,9 @@ class FastReceive(MultipathConnection):
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
         """Process datagrams on the fast path, starting at ``run[at]``; return the first unprocessed index.
 
-        The loop stops before a packet that only aioquic can handle. It also stops after a packet with
-        anything but in-order stream data, because the values that it caches may then be stale.
+        We stop before a packet that only aioquic can handle. We also stop after a packet that contains
+        anything but in-order stream data. Such a packet may change the connection's state, which we read only
+        once, before the loop.
         """
         keys, space = self._receiving
         path = self._network_paths[0]
@@ -280,8 +281,8 @@ class FastReceive(MultipathConnection):
             if before < ACK_AT_PACKETS <= after:
                 space.ack_at = now
             elif space.ack_at > soon and (
-                # Acknowledge sooner if many packets await an ACK, the peer may be blocked, or a gap in the
-                # packet numbers suggests a loss.
+                # Acknowledge sooner in three cases: many packets await an ACK; the peer may need the ACK to
+                # send more; or a gap in the packet numbers suggests a loss.
                 after > LONE_PACKETS or self._may_be_blocked or begin != expected
             ):
                 space.ack_at = soon

@@ -47,9 +47,9 @@ def _varint(value: int) -> bytes:
 
 
 class FastConnection(FastReceive):
-    """Connection that bypasses aioquic to send common 1-RTT packets, as its base class does to receive."""
+    """QUIC connection that builds common 1-RTT packets itself, for speed. aioquic builds all the others."""
 
-    # Caches (keys, packet number space, CRYPTO stream sender) for 1-RTT once the handshake is confirmed.
+    # The 1-RTT keys, packet number space and CRYPTO stream sender, cached once the handshake is confirmed.
     _sending: Any = None
     # True if a NEW_CONNECTION_ID frame may be pending. The flag saves scanning all ids on every send.
     _has_new_cids = True
@@ -120,7 +120,7 @@ class FastConnection(FastReceive):
             if not sender.buffer_is_empty and not stream.is_blocked:
                 if sender._pending._RangeSet__ranges:
                     serve.append(stream)
-                elif sender._pending_eof:  # Only aioquic can send a FIN without data.
+                elif sender._pending_eof:  # We do not build FIN-only frames here, so fall back to aioquic.
                     return None
                 else:
                     sender.buffer_is_empty = True
@@ -226,7 +226,8 @@ class FastConnection(FastReceive):
         capacity = self._max_datagram_size - overhead
         window = control.congestion_window - control.bytes_in_flight
         packets = pacer.packets_now(now)
-        # The packets to send, each as (encoded frames, stream byte ranges, largest packet number in its ACK).
+        # The packets to send. Each is (encoded frames, stream byte ranges, Largest Acknowledged). The last
+        # field is -1 if the packet carries no ACK frame.
         plan: list[tuple[bytes, list[Piece], int]] = []
         served: dict[Any, None] = {}
         is_end_left = False

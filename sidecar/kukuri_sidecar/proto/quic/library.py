@@ -20,7 +20,7 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._initialize": "0f14f921818841fe",
     # Our override records that an ACK arrived and how long the peer delayed it.
     "QuicConnection._handle_ack_frame": "8e99a886e2c5be1f",
-    # Our override limits CRYPTO data to 64 KiB per encryption level.
+    # We override ``_handle_crypto_frame`` to limit CRYPTO data to 64 KiB per encryption level.
     "QuicConnection._handle_crypto_frame": "e02dd285fd6c6446",
     # Our override acknowledges a PING without the usual ACK delay.
     "QuicConnection._handle_ping_frame": "69dcabc96eb38c2d",
@@ -28,17 +28,17 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._handle_stop_sending_frame": "5d50c4e6eb0e9c08",
     # Our override limits a stream to 256 out-of-order ranges and acknowledges a FIN at once.
     "QuicConnection._handle_stream_frame": "d3f87b0c26fd0a6d",
-    # Our override tells the fast send path that a NEW_CONNECTION_ID frame may need resending.
+    # We override ``_on_new_connection_id_delivery`` to learn when NEW_CONNECTION_ID may need resending.
     "QuicConnection._on_new_connection_id_delivery": "3a61c4ffd0ff4fbc",
     # Our override also reads the peer's multipath and NAT traversal parameters.
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
-    # Our override appends the multipath parameters. We rely on aioquic to send our stream limits and
-    # stateless reset token.
+    # We override ``_serialize_transport_parameters`` to append the multipath parameters. The base method must
+    # serialize our stream limits and stateless reset token.
     "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",
-    # Our override also writes iroh's REACH_OUT frames. We rely on aioquic never raising MAX_DATA while
-    # ``_local_max_data_window`` is 0.
+    # We override ``_write_connection_limits`` to add iroh's REACH_OUT frames. The base method must not
+    # increase MAX_DATA while ``_local_max_data_window`` is 0, because we grant that credit ourselves.
     "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",
     # Our override grants stream credit only for data that the application has consumed.
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
@@ -50,7 +50,8 @@ _OVERRIDDEN: dict[str, str] = {
 
 # Source hashes of the aioquic methods that we do not override but whose behaviour we rely on.
 _RELIED_ON: dict[str, str] = {
-    # We replace the loss recovery object (``_loss``), so this constructor must not store it anywhere else.
+    # We replace ``_loss`` after ``QuicConnection.__init__``, so aioquic must keep no other reference to the
+    # original loss recovery object.
     "QuicConnection.__init__": "b54aada3bcf531ff",
     "QuicConnection.close": "ca0f2991aa0c08af",  # We rely on ``close`` setting ``_close_event`` immediately.
     # We rely on an idle timeout ending the connection without a CONNECTION_CLOSE frame.
@@ -59,13 +60,14 @@ _RELIED_ON: dict[str, str] = {
     "QuicConnection._close_begin": "d8cdcfd4513906bf",
     # We rely on ``_close_event`` staying set after the connection has terminated.
     "QuicConnection._close_end": "7e32d95840a68634",
-    # We rely on this method to enforce our limits on the number of streams.
+    # We rely on ``_get_or_create_stream`` to enforce our limits on the number of streams.
     "QuicConnection._get_or_create_stream": "aee09c84cd0da114",
-    # We rely on this method to set ``_handshake_confirmed`` on a client.
+    # We rely on ``_handle_handshake_done_frame`` to set ``_handshake_confirmed`` on a client.
     "QuicConnection._handle_handshake_done_frame": "80c83b88c87d116c",
-    # We reuse this method to parse the multipath frame PATH_NEW_CONNECTION_ID after its path id.
+    # Multipath's PATH_NEW_CONNECTION_ID is NEW_CONNECTION_ID plus a path id, so we reuse aioquic's handler.
     "QuicConnection._handle_new_connection_id_frame": "8a802ee5e62d1e3f",
-    # We reuse this method to parse the multipath frame PATH_RETIRE_CONNECTION_ID after its path id.
+    # Multipath's PATH_RETIRE_CONNECTION_ID is RETIRE_CONNECTION_ID plus a path id, so we reuse aioquic's
+    # handler.
     "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",
     # This method must work with our SentPacket and Pacer classes in place of aioquic's own.
     "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",
@@ -73,15 +75,16 @@ _RELIED_ON: dict[str, str] = {
     "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",
     # We rely on this method accepting a byte range that spans several STREAM frames.
     "QuicStreamSender.on_data_delivery": "3ee0450b885bb875",
-    # We free the send buffer of a reset stream, so aioquic must not read the buffer afterwards.
+    # We free the send buffer of a reset stream. We assume that aioquic never reads it after ``reset_at``.
     "QuicStreamSender.reset_at": "82c73590b293294a",
-    # We compute a stream's unacknowledged bytes from the buffer offsets that this method maintains.
+    # We count unacknowledged bytes from the buffer offsets that ``QuicStreamSender.write`` maintains.
     "QuicStreamSender.write": "47dd1468b27c0bb9",
-    # We pass a RawPublicKey as the peer's certificate, so this method may call only ``public_key()`` on it.
+    # We assume that aioquic's signature check calls only ``public_key()`` on the peer's certificate, because
+    # we substitute a RawPublicKey for the certificate.
     "Context._check_certificate_verify_signature": "39ba831a2e0fccf3",
-    # We rely on this method to send our raw public key as the client certificate, with a CertificateVerify.
+    # We rely on ``_client_handle_finished`` to send Certificate (our raw public key) and CertificateVerify.
     "Context._client_handle_finished": "4b7a3ac83d777857",
-    # We delete most TLS attributes after the handshake, so this method must not read them afterwards.
+    # We delete most TLS attributes after the handshake, assuming that ``handle_message`` no longer uses them.
     "Context.handle_message": "fb4709c0de95411a",
 }
 
@@ -92,42 +95,43 @@ _BYPASSED: dict[str, str] = {
     "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
     "QuicConnection.datagrams_to_send": "5990def33ef4e27d",
-    # Our fast path reimplements this method in ``FastConnection.get_timer``.
+    # Our ``FastConnection.get_timer`` reimplements aioquic's ``get_timer``.
     "QuicConnection.get_timer": "53338a53f5b2ccf2",
-    # Our fast path reimplements this method in ``_take_others``; multipath.py also overrides it for PATH_ACK.
+    # Our ``FastReceive._take_others`` reimplements aioquic's ``_payload_received``. In addition, multipath.py
+    # overrides ``_payload_received`` to handle PATH_ACK frames.
     "QuicConnection._payload_received": "1acd0a264a3dc653",
-    # Our fast path reimplements this method in ``_streams_to_serve`` and ``_fly``.
+    # fast_send.py reimplements aioquic's ``_write_application``; see ``_streams_to_serve()`` and ``_fly()``.
     "QuicConnection._write_application": "735954792c67a335",
     # Our fast path reimplements this method in ``FastConnection._ack``.
     "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",
     # Our fast path reimplements this method in ``FastConnection._cut``.
     "QuicConnection._write_stream_frame": "52d99e48a22cad83",
-    # Our fast path reimplements this method in ``_fly`` and ``_protect``.
+    # fast_send.py reimplements aioquic's ``_flush_builder``; see ``_fly()`` and ``_protect()``.
     "QuicConnection._flush_builder": "3f1f91caf26a9486",
     # Our fast path reimplements this method in ``SentPacket._on_ack_delivery``.
     "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",
-    # Our fast path caches the result of this method in ``_be_idle_from``.
+    # fast_receive.py caches the result of aioquic's ``_idle_timeout``.
     "QuicConnection._idle_timeout": "8549f45b09415b1a",
     # Our fast path reimplements part of this method in ``FastRecovery._settle``.
     "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",
     # Our fast path reimplements this method in ``FastConnection._seal``.
     "QuicPacketRecovery.on_packet_sent": "1dc016017557856b",
-    # Our fast path reimplements this method in ``FastReceive._take_streams``.
+    # Our ``FastReceive._take_streams`` reimplements aioquic's ``handle_frame``.
     "QuicStreamReceiver.handle_frame": "2fea91e279c2b233",
-    # Our fast path reimplements this method in ``FastConnection._cut``.
+    # Our ``FastConnection._cut`` reimplements aioquic's ``get_frame``.
     "QuicStreamSender.get_frame": "884a0d822fbb6713",
-    # Our fast path reimplements this method in ``_header_start`` and ``_seal``.
+    # fast_send.py reimplements aioquic's ``_end_packet``; see ``_header_start()`` and ``_seal()``.
     "QuicPacketBuilder._end_packet": "1f49216eadf001bc",
-    # Our fast path reimplements part of this method in ``FastReceive._record``.
+    # Our ``FastReceive._record`` reimplements part of aioquic's ``RangeSet.add``.
     "RangeSet.add": "1459e75750baddaf",
     # Our fast path reimplements this method in ``FastReceive._take_packets``.
     "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",
-    # Our fast path reimplements this method in ``FastConnection._seal``.
+    # Our ``FastConnection._seal`` reimplements aioquic's ``encrypt_packet``.
     "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",
-    # Our fast path reimplements this method in ``FastReceive._take_packets``.
+    # Our ``FastReceive._take_packets`` reimplements aioquic's ``AEAD.decrypt``.
     "AEAD.decrypt": "bb10f62f2132efb0",
     "AEAD.encrypt": "dcd48e4cec215a20",  # Our fast path reimplements this method in ``FastConnection._seal``.
-    # Our fast path reimplements this method in ``header_masks`` and ``_protect``.
+    # Our functions ``header_masks`` and ``_protect`` reimplement aioquic's ``HeaderProtection.apply``.
     "HeaderProtection.apply": "dfbedf5f0cb7f981",
     # Our fast path reimplements this method in ``header_masks`` and ``_take_packets``.
     "HeaderProtection.remove": "86c5aacd3c9c1024",

@@ -1,15 +1,14 @@
-"""Moves a connection that we dialled to another address of an iroh node.
+"""Migrates an outbound QUIC connection to another address of the same iroh server.
 
-    PATH_CHALLENGE to each address ------>     opens our NAT and moves nothing
-                                   <------     PATH_RESPONSE: this address works both ways
-    PING, padded ------------------------>     the server moves
-                                   <------     PATH_CHALLENGE
-    PATH_RESPONSE, padded --------------->
-                                   <------     ACK: the move is complete
+1. We send a PATH_CHALLENGE to each candidate address. This also opens our NAT.
+2. A PATH_RESPONSE proves that an address works in both directions.
+3. We send a PING to that address. PING is a non-probing frame, so the server switches to the new path.
+4. The server validates the path with its own PATH_CHALLENGE, and we send a PATH_RESPONSE.
+5. The server's ACK completes the migration.
 
-Between our PING and our PATH_RESPONSE the server sends no data, and it never falls back to the old path by
-itself. We therefore retransmit both frames until they are acknowledged, and migrate back after a timeout.
-Padding our packets raises the server's anti-amplification limit, so that it can retransmit its challenge.
+The server sends no data during validation, and never returns to the old path by itself. We therefore
+retransmit our PING and PATH_RESPONSE until they are acknowledged, and migrate back after a timeout. We pad
+these packets, so that the anti-amplification limit lets the server retransmit its challenge.
 """
 
 from __future__ import annotations
@@ -27,14 +26,16 @@ from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 # Send times of the probes to one address, relative to the first; iroh uses the same schedule.
 PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)
 LISTEN_S = PROBES_AT_S[-1] + 1.0  # Responses are accepted until one second after the last probe.
-MAX_PROBED = 16  # Limit on addresses probed at once: 8 from discovery plus 8 that the server announces.
-# During a migration we answer this many of the server's most recent PATH_CHALLENGEs. One is not enough: the
-# last challenge may be a delayed NAT probe instead of the path validation.
+# We probe at most this many addresses at once: 8 that discovery found, plus 8 that the peer announced.
+MAX_PROBED = 16
+# During a migration we answer this many of the server's latest PATH_CHALLENGEs. The server sends challenges
+# both to punch holes and to validate the new path, so answering only the latest could miss the validation.
 MAX_RESPONSES = 4
-# Retransmission interval during a migration. The packets bypass congestion control but use only 6 KB/s.
+# During a migration, we resend our PING and PATH_RESPONSE frames at this interval. They bypass congestion
+# control but use only 6 KB/s.
 REPEAT_S = 0.2
-# A migration times out after MOVE_S plus MOVE_RTTS round trips. That leaves iroh the 1 s that it needs to
-# retransmit a lost PATH_CHALLENGE.
+# The migration timeout is ``MOVE_S + MOVE_RTTS * RTT`` seconds. It allows for one lost PATH_CHALLENGE, which
+# an iroh server retransmits after 1 s.
 MOVE_S, MOVE_RTTS = 1.2, 4
 # An address is avoided for this long after a failed migration, as every failure stalls the connection.
 AVOID_S = 60.0
@@ -113,8 +114,9 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # Answer the server's challenge with a PATH_CHALLENGE, because a PATH_RESPONSE would stop its hole
-            # punching. Send only one, so that a spoofed packet is not amplified.
+            # A hole punching probe from the server got through, so probe its source address now. Send only
+            # one probe, to avoid amplifying a spoofed packet. Withhold the PATH_RESPONSE, so that the server
+            # keeps probing: if our probe is lost, the server's next probe triggers another.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 

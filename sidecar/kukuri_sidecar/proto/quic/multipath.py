@@ -23,9 +23,11 @@ from kukuri_sidecar.wire.addr import SocketAddr
 if TYPE_CHECKING:
     from aioquic.quic.recovery import QuicPacketSpace
 
-MAX_ANNOUNCED = 32  # Limit on the addresses that we store from a server's announcements, as in iroh.
+MAX_ANNOUNCED = 32  # Like iroh, we store at most this many addresses from a server's ADD_ADDRESS frames.
 CHALLENGE_BYTES = 8  # Length of the data in a PATH_CHALLENGE frame (RFC 9000 section 19.17).
-REACH_OUT_BYTES = 30  # Largest REACH_OUT frame: frame type, round number, IPv6 address and port.
+# Maximum size of REACH_OUT, iroh's extension frame that asks the server to probe one of our addresses. It
+# holds the frame type, the number of the hole punching attempt, an IP address and a port.
+REACH_OUT_BYTES = 30
 
 # These transport parameter ids and frame types match noq-proto 1.6.0, iroh's QUIC implementation.
 INITIAL_MAX_PATH_ID, NAT_TRAVERSAL = 0x3E, 0x3D7F91120401
@@ -33,7 +35,8 @@ OFFER = bytes.fromhex("3e0100 c0003d7f9112040101") + bytes([MAX_ANNOUNCED])
 PATH_ACK, PATH_ACK_ECN = 0x3E, 0x3F
 PATH_NEW_CONNECTION_ID, PATH_RETIRE_CONNECTION_ID = 0x3E78, 0x3E79
 ADD_ADDRESS_V4, ADD_ADDRESS_V6, REACH_OUT_V4, REACH_OUT_V6, REMOVE_ADDRESS = range(0x3D7F90, 0x3D7F95)
-# We skip these multipath frames because we use only one path. Key: frame type. Value: its number of varints.
+# We ignore these multipath frames because we use only one path. The table maps each frame type to the number
+# of varint fields that the parser must skip.
 IGNORED = {
     0x3E75: 2,  # PATH_ABANDON
     0x3E76: 2,  # PATH_STATUS_BACKUP
@@ -193,7 +196,8 @@ class MultipathConnection(BoundedConnection):
 
     def _queue_reach_out(self, address: SocketAddr) -> None:
         self._reach_outs += (address,)
-        # The fast send path cannot write REACH_OUT frames, so queue a PING to force aioquic's regular path.
+        # Our optimised sender (fast_send.py) cannot write REACH_OUT frames. It falls back to aioquic's sender
+        # whenever a PING is pending, so queue a PING.
         if not self._ping_pending:
             self.send_ping(0)
 

@@ -1,9 +1,9 @@
-"""Pacing: spreads a congestion window over a round trip, with bursts large enough for our timers.
+"""A packet pacer that fixes two problems of aioquic's pacer.
 
-aioquic's pacer allows bursts of at most 16 packets. We send only every 1 to 5 ms, so that pacer capped
-throughput at 6,000 packets/s with the CPU half idle. It also uses the smoothed RTT, which stays inflated long
-after a slow handshake. This pacer allows larger bursts and caps the RTT at the congestion controller's
-estimate.
+1. aioquic limits a burst to 16 packets. We send only every 1 to 5 ms, so throughput peaked at 6,000 packets/s
+   with the CPU half idle. Our pacer allows larger bursts.
+2. aioquic paces by the smoothed RTT, which stays inflated long after a slow handshake. Our pacer uses the
+   minimum RTT plus the peer's ACK delay, if that sum is smaller.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
 # Pace slightly faster than one window per RTT, so that the window can be fully used (RFC 9002 section 7.7).
 RATE_GAIN = 1.25
-# A burst may contain this many seconds' worth of packets, which covers two of our 5 ms send intervals.
+# A burst may contain this many seconds' worth of packets. A busy endpoint sends only every 5 ms, and we allow
+# for twice that interval.
 BURST_S = 0.010
 UNPACED = 1 << 20  # A packet allowance so large that only the congestion window limits sending.
 MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets, the same as in aioquic.
@@ -25,7 +26,7 @@ MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets
 class Pacer:
     """Token bucket that replaces aioquic's pacer and can grant many packets at once.
 
-    The bucket holds sending time, and each packet costs ``packet_time`` seconds.
+    Tokens are measured in seconds: the bucket fills as time passes, and each packet costs ``packet_time``.
     """
 
     def __init__(self, control: QuicCongestionControl, *, max_datagram_size: int) -> None:

@@ -28,7 +28,7 @@ class PathManager:
         self.migration: Migration | None = None
         self.responder: Address | None = None  # The first address that answered the current handshake.
         self._answered_at = inf
-        self._nat_pings: list[Address] = []  # As a server, we ping these addresses next to open our NAT.
+        self._nat_pings: list[Address] = []  # Client addresses that we still have to ping for hole punching.
 
     @property
     def address(self) -> Address:
@@ -38,7 +38,7 @@ class PathManager:
         return self.dial.selected or (self.dial.candidates or self.dial.tried)[0]
 
     def accepts(self, address: Address, now: float) -> bool:
-        """Return whether a datagram from ``address`` may belong to this connection."""
+        """Return whether this connection currently accepts datagrams from ``address``."""
         if self.dial is None or self.dial.accepts(address):
             return True
         return self.migration is not None and self.migration.is_listening(now)

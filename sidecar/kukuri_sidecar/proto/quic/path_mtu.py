@@ -1,7 +1,7 @@
 """Path MTU discovery: finds the largest datagram that a path carries (RFC 9000 section 14.3, RFC 8899).
 
-A failed probe is never repeated. The operating system may have learned the path MTU from the failure and
-would fragment a second probe, which would then wrongly succeed.
+We never repeat a failed probe, because our sockets do not forbid IP fragmentation. The kernel may learn the
+path MTU from the first failure and fragment the second probe, which would then wrongly succeed.
 """
 
 from __future__ import annotations

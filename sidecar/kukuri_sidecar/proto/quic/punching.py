@@ -1,9 +1,8 @@
 """Coordinated UDP hole punching for two peers behind NATs.
 
-    dialling side                              dialled side
-      Ask(n) ---------------- relay ----------------> asked(n)     starts to ping our addresses
-      answered(n) <---------- relay ---------------- Answer(n)
-      Ping ------------------------------------------>             its NAT already lets us in
+1. The dialler sends a request with its addresses over the relayed connection.
+2. The listener replies with its own addresses, and starts to ping the dialler directly.
+3. The dialler pings the listener directly.
 
 A NAT admits packets from an address once a packet has gone out to that address, so both peers send pings. A
 peer behind a symmetric NAT can reach only peers with a full-cone NAT or no NAT. This module only decides when
@@ -118,7 +117,7 @@ class Punching:
         return min(self._ask_at, self._ping_at)
 
     def on_deadline(self, now: float) -> list[Step]:
-        """Return the request retransmissions and pings that are due by ``now``."""
+        """Return the actions that are due: ask for the peer's addresses again, or ping the peer."""
         steps = self._ask(now) if now >= self._ask_at else []
         return steps + (self._ping(now) if now >= self._ping_at else [])
 

@@ -29,8 +29,8 @@ RAW_PUBLIC_KEY = 2  # The TLS certificate type for raw public keys (RFC 7250 sec
 SPKI_PREFIX = bytes.fromhex("302a300506032b6570032100")
 SPKI_BYTES = len(SPKI_PREFIX) + 32
 VERIFY_NONE = 0  # Equals ``ssl.CERT_NONE``. We avoid importing ``ssl``, because this package does no I/O.
-# We advertise the same max_datagram_frame_size as iroh. Our own DATAGRAM frames are small, so connection.py
-# discards received payloads above ``MAX_NOTE_BYTES``.
+# We advertise the same max_datagram_frame_size as iroh. However, connection.py discards DATAGRAM payloads
+# above 256 bytes, because our protocols define no larger message.
 MAX_DATAGRAM_FRAME_BYTES = 65_535
 
 

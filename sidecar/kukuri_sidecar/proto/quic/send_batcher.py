@@ -1,18 +1,19 @@
-"""Limits a busy endpoint to one transmit every few milliseconds, to save CPU time.
+"""Batches the sends of a busy endpoint for a few milliseconds, to save CPU time.
 
-Transmitting to five peers takes 250 us, whether for one message or ten, so collecting messages pays off.
-Batching starts only after two transmits to several peers in quick succession, so an isolated message is never
-delayed.
+Sending to five peers takes 250 us, whether each gets one message or ten. Batching starts only when the
+endpoint sends to several peers and does so again within a few milliseconds. An isolated message is therefore
+never delayed.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-# Interval between batched sends; our timers round it up to 5 ms. A 4 ms interval cost a busy node one sixth
-# more CPU time.
+# We send a batch every 5 ms (timers round this value up). Shorter intervals are costly: at 4 ms, a busy node
+# used one sixth more CPU time.
 BATCH_INTERVAL_S = 0.0045
-# Batching is worth its delay only if we send on at least this many connections at once.
+# We batch only when at least this many connections send at once. With fewer connections, batching saves too
+# little CPU time to justify the added latency.
 MIN_BATCHED_CONNECTIONS = 3
 
 
@@ -39,9 +40,10 @@ class SendBatcher:
         return begins
 
     def go_on(self, now: float) -> bool:
-        """Schedule the next batched send, and return whether batching continues.
+        """Schedule the next batch, and return whether batching continues.
 
-        Batching stops if fewer than ``MIN_BATCHED_CONNECTIONS`` connections sent data at ``now``.
+        Batching stops if the batch just sent involved fewer than ``MIN_BATCHED_CONNECTIONS`` connections.
+        ``now`` must be that batch's send time.
         """
         self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
         return self.is_on

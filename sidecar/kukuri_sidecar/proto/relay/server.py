@@ -1,8 +1,8 @@
 """Server side of the relay protocol: authenticates clients and forwards their datagrams.
 
 If several connections have the same endpoint id, datagrams go to the newest connection that is still open, as
-in iroh-relay. The caller identifies each connection by any hashable value, and reports its events by calling
-``opened``, ``receive`` and ``closed``.
+in iroh-relay. The caller does the I/O, and calls ``opened``, ``receive`` and ``closed`` for each connection.
+Any hashable value can identify a connection.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire import relay_frames as wire
 from kukuri_sidecar.wire.ids import ID_BYTES, EndpointId
 
-# The relay remembers at most this many datagram recipients per client. It notifies them when the client
-# disconnects.
+# When a client disconnects, the relay notifies the peers to which the client has sent datagrams. The relay
+# remembers at most this many peers per client.
 MAX_PARTNERS = 1_024
 _DATAGRAMS = (wire.FrameType.TO_RELAY, wire.FrameType.TO_RELAY_BATCH)
 _LEAST_BYTES = {wire.FrameType.TO_RELAY: 1 + ID_BYTES + 1, wire.FrameType.TO_RELAY_BATCH: 1 + ID_BYTES + 3}

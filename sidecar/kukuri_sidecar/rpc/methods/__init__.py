@@ -1,7 +1,8 @@
 """The JSON-RPC methods with their params and results, one module for each group.
 
 ``rpc.schema`` copies each method's docstring into the public documentation. To start quickly, the process
-imports only the methods that work before ``initialize``. The rest are imported together with the node.
+first imports only the methods that work before the ``initialize`` request. A background thread imports the
+rest after the first request.
 """
 
 from __future__ import annotations

@@ -81,7 +81,7 @@ class ConfigSetResult(Result):
 
 @rpc("config.get")
 def config_get(call: Call) -> ConfigGetResult:
-    """Return the effective configuration, the source of each value, and the locked fields."""
+    """Return the effective configuration, each value's source, and the fields locked by the environment."""
     effective = call.server.node.settings.effective
     return ConfigGetResult(
         config=msgspec.to_builtins(effective.config),

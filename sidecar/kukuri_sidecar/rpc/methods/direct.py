@@ -58,12 +58,13 @@ class PeerSendResult(Result):
 
 @rpc("peer.send", errors=(*peer_connect.errors, MessageTooLarge, UnsupportedByPeer, NotDelivered))
 async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
-    """Send a message to one sidecar, dialling it if necessary. No shared topic is needed.
+    """Send a message to one peer, dialling it if necessary. No shared topic is needed.
 
-    The call succeeds once the peer has written the event `peer.message` to its application. Successful calls
-    are delivered in the order in which they were made. After `outcome_unknown` the message may have arrived:
-    send it again with the `message_id` from the error's details. After any other error, this call has
-    delivered nothing.
+    The peer must also run kukuri-sidecar. The call succeeds once the peer has written the event
+    `peer.message` to its application. The messages of successful calls arrive in call order.
+
+    If the call fails with the error `outcome_unknown`, the message may have arrived. Retry with the
+    `message_id` from the error's details. Any other error means that this call delivered nothing.
     """
     for path, text in (("message_id", params.message_id), ("after", params.after)):
         if text and not "!" <= min(text) <= max(text) <= "~":

@@ -1,4 +1,8 @@
-"""RPC methods to subscribe to events. They work before ``initialize``, so they are imported at start-up."""
+"""RPC methods to subscribe to events.
+
+Most RPC methods are imported lazily. These are imported at start-up, because a client may call them before
+its ``initialize`` request.
+"""
 
 from __future__ import annotations
 
@@ -91,13 +95,15 @@ class EventsUnsubscribeResult(Result):
 def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscribeResult:
     """Receive events as `event` notifications. At most 8 subscriptions can exist.
 
-    To receive every event, subscribe before you call `initialize`. A new subscription sends no events before
-    this method's response.
+    To receive every event, subscribe before you call `initialize`. The events of a new subscription start
+    after the response to this call.
 
-    To resume a subscription, for instance after a page reload, pass `subscription` and `after_seq`. The
-    sidecar keeps the last 4096 events of each subscription, sent or unsent. If some requested events are no
-    longer stored, the replay starts with a `lagged` event that says how many. Ignore any events that arrive
-    before the response, because the replay repeats them.
+    To resume an existing subscription, for instance after a page reload, pass `subscription` and `after_seq`.
+    That subscription is still active, so some events may arrive before the response. Ignore them: after the
+    response, the node replays everything since `after_seq`.
+
+    The node keeps the last 4096 events of each subscription, sent or unsent. If some requested events are no
+    longer stored, the replay starts with a `lagged` event that says how many.
     """
     feed = call.server.feed
     number = params.subscription
@@ -118,7 +124,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
 
 @rpc("events.unsubscribe", early=True, errors=(UnknownSubscription,))
 def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUnsubscribeResult:
-    """End a subscription. It sends no events after this method's response."""
+    """End a subscription. None of the subscription's events arrive after the response to this call."""
     last_seq, missed = call.server.feed.unsubscribe(params.subscription)
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)
 

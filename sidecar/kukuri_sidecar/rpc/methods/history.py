@@ -81,7 +81,10 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
 
     The call fails with `mode_mismatch` unless the topic was joined with `history`. It reads only this node's
     store. If other members supply missed messages later, those arrive as `topic.message` events with `late`
-    set. Large messages can make a page shorter than `limit`, so keep reading until `before` is null.
+    set.
+
+    Each call returns one page of messages and a cursor, `before`, for the next call. Keep reading until the
+    cursor is null, because large messages can make any page shorter than `limit`.
     """
     from kukuri_sidecar.wire.envelope import parse_envelope
     from kukuri_sidecar.wire.hashes import message_id

@@ -270,7 +270,7 @@ class PeerListResult(Result):
 async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResult:
     """Connect to a peer, or return the existing connection.
 
-    If you pass only an endpoint id, the sidecar looks up the address. The node connects to topic members
+    If you pass only an endpoint id, the node looks up the address. The node connects to topic members
     automatically, so use this method only when you need a specific peer. That peer is never disconnected to
     make room for others.
     """

@@ -182,8 +182,8 @@ class PingResult(Result):
 async def initialize(call: Call, params: InitializeParams) -> InitializeResult:
     """Start the node. Most other methods fail until this call has succeeded.
 
-    The sidecar opens the profile, applies the configuration and binds its UDP sockets. It responds without
-    waiting for the network, and reports further progress through events. If the call fails, you can correct
+    The node opens its data directory, applies the configuration and binds its UDP sockets. The call returns
+    without waiting for the network, and events report further progress. If the call fails, you can correct
     the params and retry.
     """
     if params.api_version != API_VERSION:

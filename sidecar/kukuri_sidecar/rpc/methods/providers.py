@@ -84,7 +84,7 @@ class ProviderRespondParams(Params):
 
 
 class ProviderRespondResult(Result):
-    """Result of a valid `provider.respond` call."""
+    """Result of `provider.respond`."""
 
     taken: Annotated[
         bool,
@@ -106,9 +106,10 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
     Subscribe to `provider.request` events first, and answer each with `provider.respond` within 10 s. To
     receive the pending requests again, for instance after a page reload, register the same name again.
 
-    An `admission` provider decides whether to accept each unknown peer that connects. Respond with `error` to
-    refuse the peer. The node admits the peer on any other response, or after 1 s without a response. Until
-    then, the peer cannot take part in any topic.
+    The param `kinds` selects which requests the provider receives. A request of kind `admission` asks whether
+    to accept an unknown peer that has connected. Respond with `error` to refuse the peer. The node admits the
+    peer on any other response, or after 1 s without a response. The peer cannot take part in any topic until
+    it is admitted.
     """
     providers = call.server.node.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)

@@ -291,13 +291,14 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
     """Send a message to a topic.
 
-    `accepted` means that the message was passed to at least one neighbour, not that all members received it.
-    Queued messages are kept only in memory. To send to several topics at once, use a JSON-RPC batch.
+    The state `accepted` means that the message was passed to at least one neighbour, not that all members
+    received it. Queued messages are kept only in memory. To send to several topics at once, use a JSON-RPC
+    batch.
 
-    Members drop a message as a duplicate if they saw the same bytes in the last 90 s. In `auto` mode, the
-    node makes a repeated payload unique by wrapping it in a signed envelope of 115 bytes. The message then
-    counts towards the rate limit for signed messages. If the envelope does not fit, or in `raw` mode, a
-    repeated payload fails with `duplicate_message`.
+    Members drop a message as a duplicate if they saw the same bytes in the last 90 s. If you joined the topic
+    with mode `raw`, a repeated payload therefore fails with `duplicate_message`. With mode `auto`, the node
+    makes the repeat unique by sending it as a signed message, which adds 115 bytes. If that would exceed the
+    message size limit, the call also fails with `duplicate_message`.
 
     The call fails with `rate_limited` if it exceeds `limits.publish_per_s`, or if all neighbours are still
     busy with earlier messages. Signed messages are also limited to 50 per second across all topics, with

@@ -71,8 +71,8 @@ class PacketStore:
     def put(self, packet: SignedPacket, expected_us: int | None = None) -> bool:
         """Store ``packet`` unless the store has a newer packet for the same key.
 
-        If ``expected_us`` is given, the stored packet must have that timestamp (compare-and-swap). Return
-        False if that condition fails, and True in every other case.
+        ``expected_us`` requests a compare-and-swap: the existing packet must have this timestamp. Return
+        False only if the compare-and-swap fails. Ignoring an outdated ``packet`` counts as success.
         """
         with self._lock, self._db:
             self._db.execute("BEGIN IMMEDIATE")

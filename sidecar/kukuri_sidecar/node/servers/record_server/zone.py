@@ -34,7 +34,7 @@ ANSWERS_PER_S = 100.0
 
 
 class Zone:
-    """Answers DNS queries for subdomains of ``origins`` from the stored packets."""
+    """Answers DNS queries for subdomains of ``origins``, using the signed DNS records in ``store``."""
 
     def __init__(self, store: PacketStore, origins: Sequence[str]) -> None:
         """``origins`` are domain names, with or without a final dot."""
@@ -84,6 +84,6 @@ class Zone:
             return Rcode.NAME_ERROR, []
         if question.type not in (TYPE_TXT, ANY):
             return Rcode.NO_ERROR, []
-        # Skip records without strings, because DNS does not allow an empty TXT record.
+        # Skip empty TXT records, which DNS does not allow.
         found = [one for one in records if one.name == inner and one.strings]
         return Rcode.NO_ERROR, [one._replace(name=question.name) for one in found]
