@@ -23,10 +23,14 @@ analysis = Analysis(
         *(f"kukuri_sidecar.terminal.{name}" for name in ("chat", "completion", "doctor", "resolve", "watch")),
     ],
     excludes=[
-        "OpenSSL", "attr", "attrs", "jsonschema", "referencing", "service_identity",  # left_out.py
+        # left_out.py replaces these
+        "OpenSSL", "attr", "attrs", "cryptography.x509", "http.server", "jsonschema", "referencing", "service_identity",
         "multiprocessing",  # PyInstaller would import it at every start
         "_hashlib", "_uuid",  # hashlib and uuid then use Python's own code, which needs less memory
         "importlib.metadata",  # finds plugins, which a frozen program cannot have
+        # optional imports of libraries, for features that we never use
+        "_pydecimal", "bz2", "lzma", "pdb", "pydoc", "readline", "sniffio", "statistics", "tarfile", "tomllib",
+        "urllib.request",
         "pygments", "markdown_it",  # parts of rich that the terminal commands do not use
         # tests, also of libraries
         "PIL", "_pytest", "anyio.pytest_plugin", "hypothesis", "numpy", "outcome", "pytest", "setuptools", "tkinter", "trio",

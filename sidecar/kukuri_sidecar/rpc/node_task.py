@@ -126,8 +126,6 @@ class NodeTask:
             report = partial(loading.set_exception, exc)
         else:
             report = partial(loading.set_result, None)
-        # Collect first, because gc.freeze() would keep any existing garbage forever.
-        gc.collect()
         gc.freeze()  # the imported modules are never freed, so let the garbage collector skip them
         self._loop.call_soon_threadsafe(report)
 
