@@ -12,7 +12,7 @@ from aioquic.quic.packet import pull_quic_header, pull_quic_transport_parameters
 from kukuri_sidecar.errors import InvalidParams, ParseError
 from kukuri_sidecar.proto.quic.admission import CID_BYTES
 from kukuri_sidecar.rpc.framing import Framer
-from kukuri_sidecar.rpc.messages import classify, failure, id_of, parse
+from kukuri_sidecar.rpc.messages import classify, failure, id_of, parse, parse_request
 from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.rpc.registry import Method
 
@@ -25,6 +25,8 @@ def _rpc_line(data: bytes) -> None:
     framer = Framer(limit=4_096)
     half = len(data) // 2
     for frame in [*framer.feed(data[:half]), *framer.feed(data[half:])]:
+        if isinstance(frame, bytes) and parse_request(frame):
+            assert classify(parse(frame)) in ("request", "notification")
         try:
             message = parse(frame)
         except ParseError as error:

@@ -1,16 +1,26 @@
 """JSON with our limits, and error responses with a fixed format."""
 
 import contextlib
+import itertools
 import json
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec import Raw
+from msgspec import UNSET, Raw
 
 from kukuri_sidecar.errors import NoNeighbors, ParseError
 from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault, OversizeFrame
-from kukuri_sidecar.rpc.messages import MAX_DEPTH, answer, classify, failure, id_of, parse, recover_ids
+from kukuri_sidecar.rpc.messages import (
+    MAX_DEPTH,
+    answer,
+    classify,
+    failure,
+    id_of,
+    parse,
+    parse_request,
+    recover_ids,
+)
 from kukuri_sidecar.wire.addr import SocketAddr
 
 
@@ -104,6 +114,24 @@ def test_classification(message: object, kind: str) -> None:
 )
 def test_the_id_of_an_invalid_request(message: object, found: object) -> None:
     assert id_of(message) == found
+
+
+def test_the_typed_parser_accepts_only_what_the_general_parser_reads_alike() -> None:
+    numbers = [b"%d" % (edge + step) for edge in (-(2**63), 2**63, 2**64) for step in (-1, 0, 1)]
+    values = [*numbers, b"1", b"1.0", b"1e999", b"null", b"true", b'"a"', b'"\xff"', b"[]", b"{}"]
+    values += [b"[%b]" % number for number in numbers]
+    values += [b"[" * depth + b"]" * depth for depth in (MAX_DEPTH - 2, MAX_DEPTH - 1, MAX_DEPTH, 5_000)]
+    members = [b',"%b":%b' % pair for pair in itertools.product((b"id", b"params", b"method", b"x"), values)]
+    accepted = 0
+    for pair in itertools.product([b"", *members], repeat=2):
+        frame = b'{"jsonrpc":"2.0","method":"m"%b%b}' % pair
+        if request := parse_request(frame):
+            accepted += 1
+            message = parse(frame)
+            assert classify(message) == ("notification" if request.id is UNSET else "request")
+            expected = message["method"], message.get("params", {}), message.get("id", UNSET)
+            assert repr((request.method, request.params, request.id)) == repr(expected)
+    assert accepted > 100
 
 
 def test_answers_keep_the_form_of_the_contract() -> None:

@@ -20,7 +20,7 @@ from functools import cache, partial
 from types import ModuleType
 from typing import Any, Protocol
 
-from msgspec import Raw
+from msgspec import UNSET, Raw
 
 from kukuri_sidecar.errors import (
     Cancelled,
@@ -34,7 +34,16 @@ from kukuri_sidecar.errors import (
 from kukuri_sidecar.left_out import left_out
 from kukuri_sidecar.rpc.call import Call, Id
 from kukuri_sidecar.rpc.framing import Frame
-from kukuri_sidecar.rpc.messages import answer, classify, failure, id_of, parse, recover_ids
+from kukuri_sidecar.rpc.messages import (
+    RpcRequest,
+    answer,
+    classify,
+    failure,
+    id_of,
+    parse,
+    parse_request,
+    recover_ids,
+)
 from kukuri_sidecar.rpc.registry import Params
 
 MAX_BATCH = 50
@@ -129,6 +138,8 @@ class Dispatcher:
 
     def receive(self, frame: Frame) -> None:
         """Process one frame. Requests that complete synchronously are answered before this returns."""
+        if isinstance(frame, bytes) and (request := parse_request(frame)):
+            return self._dispatch(request, self._reply, len(frame))
         try:
             message = parse(frame)
         except ParseError as exc:
@@ -180,15 +191,18 @@ class Dispatcher:
         if kind == "invalid" or not isinstance(message, dict):
             reason = "not a JSON-RPC 2.0 request"
             return reply(self._failure(id_of(message), InvalidRequest(reason, reason=reason)), ())
+        request = RpcRequest("2.0", message["method"], message.get("params", {}), message.get("id", UNSET))
+        self._dispatch(request, reply, size)
+
+    def _dispatch(self, message: RpcRequest, reply: _Reply, size: int) -> None:
         self.requests += 1
-        name: str = message["method"]
-        params: Params = message.get("params", {})
-        if kind == "notification" and name in _CANCEL:
-            self._cancel_by_id(params, _CANCEL[name])
-            return reply(None, ())
-        call = self._make_call(message.get("id"))
-        if kind == "notification":
-            reply = partial(_discard_response, reply)
+        name, params, request_id = message.method, message.params, message.id
+        if request_id is UNSET:
+            if name in _CANCEL:
+                self._cancel_by_id(params, _CANCEL[name])
+                return reply(None, ())
+            request_id, reply = None, partial(_discard_response, reply)
+        call = self._make_call(request_id)
         handler = self._methods.get(name)
         if handler is None:
             return self._answer(name, call, reply, MethodNotFound(f"no method {name[:64]!r}"))
@@ -205,7 +219,7 @@ class Dispatcher:
         except Exception as exc:  # whatever the handler raises must become an error response
             return self._answer(name, call, reply, _as_error(exc, name))
         if isinstance(outcome, Raw):
-            return self._answer(name, call, reply, outcome)
+            return reply(answer(request_id, outcome), (call,))
         request = _Request(name, handler, params, call, reply, size)
         self._track(request)
         self._run(request, _await_early(request, outcome))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Raw
+from msgspec import UNSET, Meta, Raw, Struct, UnsetType
 
 from kukuri_sidecar.errors import ParseError, SidecarError
 from kukuri_sidecar.rpc.call import Id
@@ -28,6 +28,32 @@ _ID_IN_HEAD = rb'\A\s*\{(?:%b:%b,)*?\s*"id"\s*:(%b)[,}]' % (_SCALAR, _SCALAR, _S
 _ID_IN_TAIL = rb',\s*"id"\s*:(%b)(?:,%b:%b)*\}\s*\Z' % (_SCALAR, _SCALAR, _SCALAR)
 
 
+class RpcRequest(Struct, forbid_unknown_fields=True):
+    """A JSON-RPC 2.0 request. A request without an ``id`` is a notification."""
+
+    jsonrpc: Literal["2.0"]
+    method: str
+    params: dict[str, object] | list[object] = {}
+    id: Annotated[int, Meta(ge=MIN_INTEGER, le=(1 << 63) - 1)] | str | float | UnsetType | None = UNSET
+
+
+_decode_request = msgspec.json.Decoder(RpcRequest).decode
+
+
+def parse_request(frame: bytes) -> RpcRequest | None:
+    """Parse and validate a single request in one pass, which is faster than ``parse`` and ``classify``.
+
+    Return None for anything unusual, such as a batch, an unknown member or invalid JSON.
+    """
+    try:
+        request = _decode_request(frame)
+        if request.params:
+            _check((request.params,), 1)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ParseError):
+        return None
+    return request
+
+
 def parse(frame: Frame) -> object:
     """Parse a frame. Raises ParseError with the byte offset of the error."""
     if isinstance(frame, OversizeFrame):
@@ -42,10 +68,7 @@ def parse(frame: Frame) -> object:
         # The error text has no byte offset if the frame is truncated or is not UTF-8.
         found = _OFFSET.search(str(exc))
         raise ParseError(str(exc), offset=int(found[1]) if found else _end_of_utf8(frame)) from None
-    if isinstance(value, dict):
-        _check(value.values(), 1)
-    else:
-        _check((value,), 0)
+    _check((value,), 0)
     return value
 
 

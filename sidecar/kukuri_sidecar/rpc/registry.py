@@ -20,7 +20,6 @@ from kukuri_sidecar.rpc.call import Call
 
 Params = Mapping[str, object] | list[object]
 
-_NOTHING = NoParams()
 _encoder = msgspec.json.Encoder()
 _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]*)`")
 
@@ -54,8 +53,12 @@ class Method:
         Raises InvalidParams for bad params, and TypeError if the result has the wrong type. Exceptions from
         the handler propagate.
         """
-        struct = self._decode(params)
-        outcome = self.handler(call, struct) if self._takes_params else self.handler(call)
+        if self._takes_params:
+            outcome = self.handler(call, self._decode(params))
+        else:
+            if params != {}:
+                self._decode(params)  # This raises InvalidParams, because the method has no params.
+            outcome = self.handler(call)
         if not isinstance(outcome, self.result) and inspect.isawaitable(outcome):
             return self._finish(outcome)
         return self._encode(outcome)
@@ -71,8 +74,6 @@ class Method:
     def _decode(self, params: Params) -> Struct:
         if isinstance(params, list):
             raise InvalidParams("params are passed by name", path="", reason="an object is expected")
-        if not (params or self._takes_params):
-            return _NOTHING
         if "node_id" in params and "endpoint_id" in self.params.__struct_fields__:
             params = _renamed(params)
         try:
