@@ -13,7 +13,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kukuri_sidecar.proto.quic.bounded import BoundedConnection
-from kukuri_sidecar.proto.quic.fast_receive import ACK_AT_PACKETS, FastReceive
+from kukuri_sidecar.proto.quic.fast_receive import (
+    ACK_AT_PACKETS,
+    FULL_BYTES,
+    LONE_PACKETS,
+    SHORT_RTT_S,
+    SLOW_START_PACKETS,
+    FastReceive,
+)
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
 from kukuri_sidecar.proto.quic.limits import MIB, QuicLimits
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
@@ -175,6 +182,34 @@ def test_a_fast_sender_need_not_wait_out_our_delay(packets: int, is_due: bool) -
     for _ in range(packets):
         quic.receive_datagram(sealed(dialled, b"\x10\0"), quic.get_peer_address(), now)  # MAX_DATA
     assert (quic._spaces[Epoch.ONE_RTT].ack_at == now) == is_due
+    assert bool(quic.datagrams_to_send(now)) == is_due
+
+
+@pytest.mark.parametrize("is_sidecar", [False, True])
+@pytest.mark.parametrize(
+    ("packets", "size", "last_number", "rtt_s", "is_due"),
+    [
+        (LONE_PACKETS + 1, FULL_BYTES, SLOW_START_PACKETS - 1, 0.001, True),
+        (LONE_PACKETS + 1, FULL_BYTES, SLOW_START_PACKETS, 0.001, False),
+        (LONE_PACKETS + 1, FULL_BYTES, SLOW_START_PACKETS + 1, 0.001, False),
+        (LONE_PACKETS + 1, FULL_BYTES, 50, SHORT_RTT_S - 0.001, True),
+        (LONE_PACKETS + 1, FULL_BYTES, 50, SHORT_RTT_S, False),
+        (LONE_PACKETS + 1, FULL_BYTES, 50, SHORT_RTT_S + 0.001, False),
+        (LONE_PACKETS + 1, 100, 50, 0.001, False),
+        (LONE_PACKETS, FULL_BYTES, 50, 0.001, False),
+    ],
+)
+def test_slow_start_on_a_short_path_is_acknowledged_at_once(
+    packets, size, last_number, rtt_s, is_due, is_sidecar
+):
+    dialled, inbound, now = connected()
+    quic = inbound._quic
+    if is_sidecar:
+        inbound.acknowledge_late()
+    quic._loss._rtt_smoothed = rtt_s
+    dialled._quic._packet_number = last_number - packets + 1
+    run = [sealed(dialled, b"\x10".ljust(size, b"\0")) for _ in range(packets)]  # MAX_DATA and padding
+    quic.receive_run(run, quic.get_peer_address(), now)
     assert bool(quic.datagrams_to_send(now)) == is_due
 
 

@@ -39,6 +39,8 @@ STREAM_WITHOUT_END, ACK = 0x08, 0x02
 IDLE_REFRESH_S = 1.0
 # Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
+SLOW_START_PACKETS = 256  # We assume that the peer is in slow start until it has sent this many packets.
+SHORT_RTT_S = 0.01  # Below this RTT, our 5 ms ACK delay would noticeably slow the peer's slow start.
 # We shorten the ACK delay (to 5 ms by default) once more than this many packets await our ACK.
 LONE_PACKETS = 4
 # A datagram of at least this size counts as full, which suggests that the sender has more data queued. The
@@ -92,8 +94,7 @@ class FastReceive(MultipathConnection):
     # Caches (1-RTT receive keys, packet number space) once the handshake is confirmed.
     _receiving: Any = None
     _full_bytes: float = FULL_BYTES
-    # True if the last datagram was full-sized, so the peer may be waiting for our ACK to send more.
-    _may_be_blocked = False
+    _last_bytes = 0  # Size of the last datagram that we received.
     _unanswered = 0  # Ack-eliciting packets received since we last sent an ACK.
     _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
@@ -134,7 +135,7 @@ class FastReceive(MultipathConnection):
                 super().receive_datagram(data, addr, now)
             return
         masks = header_masks(armed[0].hp, samples)
-        self._may_be_blocked = len(run[-1]) >= self._full_bytes
+        self._last_bytes = len(run[-1])
         at = 0
         while at < len(run):
             reached = self._take_packets(run, at, masks, addr, now)
@@ -278,14 +279,21 @@ class FastReceive(MultipathConnection):
                 self._unanswered = 0
             before = self._unanswered
             self._unanswered = after = before + eliciting
-            if before < ACK_AT_PACKETS <= after:
+            if before < ACK_AT_PACKETS <= after or (
+                after > LONE_PACKETS and self._would_stall_slow_start(newest)
+            ):
                 space.ack_at = now
             elif space.ack_at > soon and (
                 # Acknowledge sooner in three cases: many packets await an ACK; the peer may need the ACK to
                 # send more; or a gap in the packet numbers suggests a loss.
-                after > LONE_PACKETS or self._may_be_blocked or begin != expected
+                after > LONE_PACKETS or self._last_bytes >= self._full_bytes or begin != expected
             ):
                 space.ack_at = soon
+
+    def _would_stall_slow_start(self, number: int) -> bool:
+        """Return whether a nearby peer is starting a bulk transfer, so that we should not delay our ACK."""
+        is_starting = number < SLOW_START_PACKETS and self._last_bytes >= FULL_BYTES
+        return is_starting and (self.rtt_s or inf) < SHORT_RTT_S
 
     def _take_streams(self, plain: bytes, at: int) -> int:
         """Deliver in-order STREAM frames from offset ``at`` on; return the first unprocessed offset."""
