@@ -164,7 +164,7 @@ def worth_a_dial(addresses: Iterable[SocketAddr], own: Iterable[SocketAddr]) -> 
 def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> tuple[str, ...]:
     """Return the relay URLs from an untrusted peer that we may connect to.
 
-    The name ``localhost`` is always rejected. A private IP is accepted only if it is in one of our subnets.
+    Localhost names are always rejected. A private IP is accepted only if it is in one of our subnets.
     """
     ours = {_network(address.host) for address in own}
 
@@ -176,8 +176,9 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
         try:
             return _is_public(host) or _network(host) in ours
         except ValueError:
-            # The host is a name, not an IP address.
-            return host != "localhost"
+            # Resolvers read names such as "127.1" or "0x7f000001" as IP addresses, so reject those too.
+            last_label = host.rstrip(".").rpartition(".")[2]
+            return last_label != "localhost" and not last_label[:1].isdigit()
 
     return tuple(filter(is_good, relay_urls))
 
