@@ -215,6 +215,20 @@ async def test_a_publish_that_nobody_acknowledges_expires(world: World) -> None:
     assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublishedEvent)] == [("expired", 0)]
 
 
+async def test_a_stopped_stream_leaves_no_receipt_waiting(world: World) -> None:
+    a, b = await world.node(), await world.node()
+    await a.join()
+    await b.join(a.hint)
+    await until(lambda: a.neighbors() == 1)
+    (connection,) = a.endpoint.connections
+    connection.reads = False
+    (link,) = a.topics.swarm._links.written
+    a.publish(b"never read", confirm=True)
+    await until(lambda: bool(link._unacked))
+    connection.user.stream_stopped(connection, link._unacked[0][0], 0)
+    assert link._unacked == []
+
+
 async def test_two_neighbors_must_acknowledge(world: World) -> None:
     a, b, c = await world.node(), await world.node(), await world.node()
     await a.join()

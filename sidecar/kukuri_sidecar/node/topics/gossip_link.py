@@ -426,6 +426,13 @@ class GossipLink:
 
     def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None:
         """Handle STOP_SENDING by dropping the stream. The topic's next message opens a new stream."""
+        acked = connection.acked(stream_id)
+        # The rest of this stream will never be acknowledged, so stop waiting for it.
+        self._unacked = [
+            (stream, offset, receipt)
+            for stream, offset, receipt in self._unacked
+            if stream != stream_id or offset <= acked
+        ]
         if self._watched is not None and self._watched[0] == stream_id:
             self._watched = None
             self._window.forget()
