@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
-from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text, split_lines
+from kukuri_sidecar.terminal.decoding import MAX_LINE_CHARS, UnusableInput, decode_text, split_lines
 from kukuri_sidecar.terminal.outbox import CAUSES, NOBODY, ChatOutbox
 from kukuri_sidecar.terminal.screen import plain
 from peers.sidecar import command
@@ -65,6 +65,19 @@ def test_refused(encoding: str, data: bytes, cause: str, monkeypatch: pytest.Mon
     monkeypatch.setattr(locale, "getencoding", lambda: encoding)
     with pytest.raises(UnusableInput, match=cause):
         decode_text(next(split_lines([data])), "it")
+
+
+@pytest.mark.parametrize("surplus", [-1, 0, 1, 20 * MAX_LINE_CHARS])
+def test_a_long_line_is_refused_without_being_buffered(surplus: int) -> None:
+    data = b"x" * (MAX_LINE_CHARS + surplus) + b"\nnext"
+    line, following = split_lines(data[at : at + 65_536] for at in range(0, len(data), 65_536))
+    assert following == "next"
+    if surplus <= 0:
+        assert decode_text(line, "it") == "x" * (MAX_LINE_CHARS + surplus)
+    else:
+        assert len(line) <= MAX_LINE_CHARS + 65_536
+        with pytest.raises(UnusableInput, match="more than 1048576 characters"):
+            decode_text(line, "it")
 
 
 def test_of_all_code_points_only_controls_and_separators_are_replaced() -> None:

@@ -23,6 +23,7 @@ BOMS = {
 # Python represents each byte that it cannot decode as a lone surrogate (PEP 383).
 UNDECODED = re.compile("[\ud800-\udfff]")
 CP_UTF8 = 65001
+MAX_LINE_CHARS = 1 << 20  # No message can be this long, so we need not buffer more of an input line.
 
 
 class UnusableInput(Exception):
@@ -53,8 +54,11 @@ def legacy_encoding() -> str | None:
 def decode_text(text: str, label: str) -> str:
     """Return ``text`` unchanged if it was valid UTF-8; otherwise re-decode it in the locale's encoding.
 
-    Raises UnusableInput if neither encoding fits. ``label`` names the input in the error message.
+    Raises UnusableInput if neither encoding fits or the text is too long. ``label`` names the input in the
+    error message.
     """
+    if len(text) > MAX_LINE_CHARS:
+        raise UnusableInput(f"{label} has more than {MAX_LINE_CHARS} characters; split it")
     if not UNDECODED.search(text):
         return text
     encoding = legacy_encoding()
@@ -86,7 +90,10 @@ def split_lines(chunks: Iterable[bytes]) -> Iterator[str]:
             raise UnusableInput(f"the input is damaged {encoding.upper()}: {exc.reason}") from None
         if "\0" in text:
             raise UnusableInput("the input is binary or UTF-16 without a BOM; convert it to UTF-8")
-        *lines, rest = (rest + text).split("\n")
+        lines = text.split("\n")
+        # Stop buffering a line that is already too long; ``decode_text`` will refuse it.
+        lines[0] = rest if len(rest) > MAX_LINE_CHARS else rest + lines[0]
+        rest = lines.pop().lstrip("\ufeff")
         if rest and not chunk:
             lines.append(rest)
         # Concatenated files can have a byte order mark at the start of any line.

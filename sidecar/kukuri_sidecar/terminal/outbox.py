@@ -30,6 +30,7 @@ class ChatOutbox:
         self._warn = warn
         self._changed = threading.Condition()
         self._sent: set[str] = set()
+        # Delivery results by message id, until they are reported. A result can arrive before ``on_sent``.
         self._states: dict[str, str] = {}
         self._has_met = False
         self._is_ending = False
@@ -42,14 +43,13 @@ class ChatOutbox:
             elif event["type"] == "topic.published":
                 self._states[event["message_id"]] = event["state"]
                 self._changed.notify_all()
-                if not self._is_ending:
-                    self._report(event["state"], 1)
-                    self._sent.discard(event["message_id"])
+                self._settle(event["message_id"])
 
     def on_sent(self, message_id: str) -> None:
         """Start tracking the delivery of a message that we have just published."""
         with self._changed:
             self._sent.add(message_id)
+            self._settle(message_id)
 
     def on_refused(self, error: Exception) -> None:
         """Warn the user that an input line could not be sent, and record the failure."""
@@ -75,6 +75,11 @@ class ChatOutbox:
             counts = Counter(self._states.get(message_id, "failed") for message_id in self._sent)
             for state, count in sorted(counts.items()):
                 self._report(state, count)
+
+    def _settle(self, message_id: str) -> None:
+        if not self._is_ending and message_id in self._sent and message_id in self._states:
+            self._sent.remove(message_id)
+            self._report(self._states.pop(message_id), 1)
 
     def _report(self, state: str, count: int) -> None:
         if state != "acked":
