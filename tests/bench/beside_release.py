@@ -1,20 +1,25 @@
 """`make bench-released`: this checkout and the released commit, measured in turns. Linux.
 
-    python tests/bench/beside_release.py [--turns 9] [--only start stream]
+    python tests/bench/beside_release.py [--turns N] [--only start stream]
 
 A ratio is ours divided by the release's within one turn; its median and range are printed.
+`make bench-check` compares these ratios with their budgets.
 """
 
 import argparse
 import os
+import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
 from compare import BINARY, OURS, machine
-from host import INITIALIZE, PING, Host, Program, cpu_seconds, files, memory
-from rows import median
+from footprint import size
+from host import INITIALIZE, PING, Host, Program, cpu_seconds, memory
+from round_trips import time_round_trips
+from rows import Row, median
 from scenarios import Variant, hub, stream
+from starts import evict
 from talk import SidecarPair, talk
 
 from peers import released
@@ -40,8 +45,14 @@ def checkout(folder):
     )
 
 
+def disk(version):
+    with tempfile.TemporaryDirectory() as scratch:
+        folder, archive = size(version.binary.parent, Path(scratch))
+    return {"folder_mb": folder.figures["mb"], "archive_mb": archive.figures["mb"]}
+
+
 def start(version):
-    figures = {"disk_mb": sum(file.stat().st_size for file in files(version.binary.parent)) / 1e6}
+    figures = {}
     for name, line in (("ping", PING), ("initialize", INITIALIZE)):
         with version.host() as host:
             host.call(line)
@@ -65,17 +76,13 @@ def round_trip(version):
     try:
         with version.host() as host:
             host.call(INITIALIZE)
-            times = []
-            for _ in range(PINGS):
-                before = time.perf_counter()
-                host.call(PING)
-                times.append(time.perf_counter() - before)
-        return {"p50_us": 1e6 * median(times)}
+            return {"p50_us": median(time_round_trips(host, PING, PINGS))}
     finally:
         os.sched_setaffinity(0, cores)
 
 
 PARTS = {
+    "size": disk,
     "start": start,
     "idle": idle,
     "ping": round_trip,
@@ -85,26 +92,41 @@ PARTS = {
 }
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--turns", type=int, default=9)
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
-    parser.add_argument("--checkouts", nargs=2, type=Path, help="compare these two built checkouts instead")
-    arguments = parser.parse_args()
-    if arguments.checkouts:
-        versions = [checkout(folder.resolve()) for folder in arguments.checkouts]
+# A single turn varies by up to 30 %, so it takes this many to resolve 5 %.
+TURNS = {"size": 1, "start": 25, "idle": 15, "ping": 15, "stream": 75, "hub": 21, "hosts": 21}
+
+
+def measure(parts=PARTS, turns=None, checkouts=None):
+    """Yield a row for each figure of ``parts``."""
+    if checkouts:
+        versions = [checkout(folder.resolve()) for folder in checkouts]
     else:
         released.command(frozen=True)  # builds it if needed
         versions = [Version(BINARY, OURS), checkout(released.FOLDER)]
-    print(f"{machine()}\n{'':24}{versions[0].endpoint.name:>10}{versions[1].endpoint.name:>10}  ratio")
-    for part in arguments.only:
-        turns = [[PARTS[part](version) for version in versions] for _ in range(arguments.turns)]
-        for figure in turns[0][0]:
-            pairs = [(ours[figure], theirs[figure]) for ours, theirs in turns]
+    for version in versions:
+        evict(version.binary.parent)  # a program that was just written shows 1 MiB more resident memory
+    for part in parts:
+        # The versions alternate in going first.
+        orders = [(1, -1)[turn % 2] for turn in range(turns or TURNS[part])]
+        results = [[PARTS[part](version) for version in versions[::order]][::order] for order in orders]
+        for figure in results[0][0]:
+            pairs = [(ours[figure], theirs[figure]) for ours, theirs in results]
             if ratios := sorted(ours / theirs for ours, theirs in pairs if theirs):
                 ours, theirs = map(median, zip(*pairs, strict=True))
                 spread = f"{median(ratios):.2f} ({ratios[0]:.2f}-{ratios[-1]:.2f})"
-                print(f"{part:8}{figure:16}{ours:10.2f}{theirs:10.2f}  {spread}", flush=True)
+                value = f"{ours:10.2f} /{theirs:10.2f}  {spread}"
+                yield Row(f"beside the release: {part}, {figure}", value, figures={"ratio": median(ratios)})
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--turns", type=int, help="the same number of turns for every part")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    parser.add_argument("--checkouts", nargs=2, type=Path, help="compare these two built checkouts instead")
+    arguments = parser.parse_args()
+    print(machine())
+    for row in measure(arguments.only, arguments.turns, arguments.checkouts):
+        print(f"{row.name:44}{row.value}", flush=True)
 
 
 if __name__ == "__main__":

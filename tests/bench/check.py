@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import anyio
+import beside_release
 import compare
 import page
 from budgets import judge, load
@@ -40,6 +41,7 @@ PARTS: dict[str, Callable[[bool], Iterable[Row]]] = {
     "transport": lambda is_quick: compare.measure(is_quick, compare.BINARY),
     "program": program,
     "lookups": lambda is_quick: anyio.run(look_ups, 2 if is_quick else 5),
+    "release": lambda is_quick: beside_release.measure(turns=1 if is_quick else None),
 }
 
 

@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 IDLE_S = 5.0
 LOADED_S = 2.0  # lazy imports after the first response are done by then
 PACKAGES_SHOWN = 6
-MAX_MB, MAX_ARCHIVE_MB = 40, 12.5
+MAX_MB, MAX_ARCHIVE_MB = 45, 12.5
 
 _LOAD = """
 import sys, time

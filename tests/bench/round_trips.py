@@ -41,10 +41,10 @@ def round_trips(
 
         us: dict[str, list[float]] = {name: [] for name in talks}
         for host, line in talks.values():
-            _talk(host, line, WARM_UP)
+            time_round_trips(host, line, WARM_UP)
         for _ in range(BLOCKS):
             for name, (host, line) in talks.items():
-                us[name] += _talk(host, line, count // BLOCKS)
+                us[name] += time_round_trips(host, line, count // BLOCKS)
         for name, sample in us.items():
             yield _row(name, sample)
 
@@ -58,7 +58,7 @@ def round_trips(
             yield Row(f"pipelined: {name}", f"{rate:,.0f} requests/s", figures={"per_s": rate})
 
 
-def _talk(host: Host, line: bytes, count: int) -> list[float]:
+def time_round_trips(host: Host, line: bytes, count: int) -> list[float]:
     """Return the microseconds of each round trip."""
     write, read, clock = os.write, os.read, time.perf_counter_ns
     stdin, stdout = host.stdin, host.stdout

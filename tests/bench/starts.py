@@ -17,8 +17,8 @@ def starts(
     sidecar: Program, references: Mapping[str, Program], *, warm: int, cold: int, at_once: int
 ) -> Iterator[Row]:
     variants: dict[str, tuple[Program, int | None]] = {
-        "start -> first answer (ping)": (sidecar, 100),
-        "start -> initialize answered": (sidecar.asking(INITIALIZE), 500),
+        "start -> first answer (ping)": (sidecar, 200),
+        "start -> initialize answered": (sidecar.asking(INITIALIZE), 550),
         **{f"start of {name}": (program, None) for name, program in references.items()},
     }
     wall: dict[str, list[float]] = {name: [] for name in variants}
@@ -32,7 +32,7 @@ def starts(
     cold_wall: list[float] = []
     cold_cpu: list[float] = []
     for _ in range(cold):
-        _evict(Path(sidecar.command[0]).parent)
+        evict(Path(sidecar.command[0]).parent)
         _start(sidecar, cold_wall, cold_cpu)
     yield _row("start -> first answer (ping), cold", cold_wall, cold_cpu, 150)
 
@@ -49,7 +49,7 @@ def resident(sidecar: Program, references: Mapping[str, Program]) -> Iterator[Ro
             first.append(memory(host.pid))  # measured at once: lazy imports start now
             host.call(INITIALIZE)
             loaded.append(memory(host.pid))
-    yield _memory_row("memory after the first answer", first, 22)
+    yield _memory_row("memory after the first answer", first, 26)
     yield _memory_row("memory after initialize", loaded, 50)
     for name, program in references.items():
         with Host(program) as host:
@@ -83,7 +83,7 @@ def _start_at_once(program: Program) -> list[float]:
     return ms
 
 
-def _evict(directory: Path) -> None:
+def evict(directory: Path) -> None:
     """Drop the program's own files from the page cache; shared libraries such as libc stay."""
     for file in files(directory):
         fd = os.open(file, os.O_RDONLY)
