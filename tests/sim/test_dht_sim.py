@@ -50,6 +50,7 @@ def test_ten_thousand_nodes_on_messages() -> None:
         hold_against_targets(look_up(sim, items, dead))
 
 
+@pytest.mark.long
 def test_a_thousand_nodes_on_datagrams() -> None:
     """Includes the codecs; the figures must be the same."""
     sim, _ = settled(1_000, SEED, is_byte_level=True)

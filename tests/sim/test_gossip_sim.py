@@ -27,7 +27,7 @@ def rounds_of(scenario: str, count: int, seed: int) -> int:
 
 
 @pytest.mark.parametrize("seed", UPSTREAM_SEEDS)
-@pytest.mark.parametrize("count", [20, 100])
+@pytest.mark.parametrize("count", [20, pytest.param(100, marks=pytest.mark.long)])
 @pytest.mark.parametrize("scenario", list(GATES))
 def test_upstreams_hard_gates(scenario: str, count: int, seed: int) -> None:
     sim, figures = run_scenario(scenario, count, seed, rounds=rounds_of(scenario, count, seed))

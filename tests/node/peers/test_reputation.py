@@ -196,6 +196,7 @@ async def test_whoever_announces_what_nobody_has_is_banned(world: World) -> None
     assert victim.peers.reputation.of(liar.id).ban.reason is Fault.FALSE_PROMISES  # type: ignore[union-attr]
 
 
+@pytest.mark.long
 async def test_behind_a_link_that_loses_a_fifth_everybody_stays_honest(world: World) -> None:
     """During three busy minutes no peer's score falls below zero."""
     nodes = await neighbours(world, 6)

@@ -109,7 +109,8 @@ async def internet(seed: int = 1) -> AsyncIterator[Internet]:
         tasks.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("span_s", [3600, pytest.param(EPOCH_S, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("span_s", [3600, EPOCH_S])
 async def test_a_quiet_topic_costs_a_few_queries_a_minute(span_s: int) -> None:
     """An hour includes every kind of renewal. A whole epoch also includes the rotation of the keys."""
     async with internet() as world:
@@ -134,6 +135,7 @@ async def test_a_quiet_topic_costs_a_few_queries_a_minute(span_s: int) -> None:
     assert [name for name, (one, most) in cases.items() if not 1 < rates[one] - rates[idle] <= most] == []
 
 
+@pytest.mark.long
 async def test_a_settled_member_dials_a_newcomer_in_time() -> None:
     """Members with neighbours dial too, which merges a split swarm."""
 
