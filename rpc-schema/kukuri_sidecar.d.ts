@@ -54,7 +54,7 @@ export interface CancelParams {
   id: string | number;
 }
 
-/** Result of one check. */
+/** Result of one of the checks that `diagnostics.run` performs. */
 export interface CheckResult {
   /** The check. */
   id: "bootstrap.configured" | "bootstrap.each" | "captive_portal" | "clock.skew" | "dht.bootstrap" | "dht.enabled" | "dht.own_record" | "dns.own_record" | "dns.resolver" | "identity.unique" | "ipv6" | "limits" | "local.multicast" | "messages" | "nat.type" | "peer.version" | "pkarr.relays" | "port.conflict" | "profile" | "relay.each" | "topic.same_id" | "udp.egress" | "udp.inbound";
@@ -68,7 +68,7 @@ export interface CheckResult {
   advice: string | null;
 }
 
-/** The application that started the sidecar. */
+/** The application that started this process. */
 export interface Client {
   /** Name of the application. It selects the default profile, so keep it the same. */
   name: string;
@@ -434,7 +434,7 @@ export interface HealthChangedEvent {
   changed: Record<string, "degraded" | "disabled" | "failed" | "idle" | "ok" | "starting">;
 }
 
-/** Health of the node and its components. An inactive node without topics is healthy: it reports `idle` and `ok`. */
+/** Health of the node and its components. An inactive node without topics is healthy: its unused components are `idle`, and `overall` is `ok`. */
 export interface HealthGetResult {
   /** `ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached. */
   overall: "degraded" | "down" | "ok";

@@ -52,7 +52,7 @@ class CancelParams(TypedDict, total=False):
     """`id` of the request to cancel."""
 
 class CheckResult(TypedDict, total=False):
-    """Result of one check."""
+    """Result of one of the checks that `diagnostics.run` performs."""
     id: Required[Literal["bootstrap.configured", "bootstrap.each", "captive_portal", "clock.skew", "dht.bootstrap", "dht.enabled", "dht.own_record", "dns.own_record", "dns.resolver", "identity.unique", "ipv6", "limits", "local.multicast", "messages", "nat.type", "peer.version", "pkarr.relays", "port.conflict", "profile", "relay.each", "topic.same_id", "udp.egress", "udp.inbound"]]
     """The check."""
     status: Required[Literal["fail", "ok", "skipped", "warn"]]
@@ -65,7 +65,7 @@ class CheckResult(TypedDict, total=False):
     """What the user can do, as English text; null if there is nothing to do."""
 
 class Client(TypedDict, total=False):
-    """The application that started the sidecar."""
+    """The application that started this process."""
     name: Required[str]
     """Name of the application. It selects the default profile, so keep it the same."""
     version: str
@@ -403,7 +403,7 @@ class HealthChangedEvent(EventHeader, total=False):
     """The new state of each component that has changed, by its name in `health.get`."""
 
 class HealthGetResult(TypedDict, total=False):
-    """Health of the node and its components. An inactive node without topics is healthy: it reports `idle` and `ok`."""
+    """Health of the node and its components. An inactive node without topics is healthy: its unused components are `idle`, and `overall` is `ok`."""
     overall: Required[Literal["degraded", "down", "ok"]]
     """`ok`: no problem. `degraded`: at least one component is `degraded` or `failed`. `down`: no peer can be reached."""
     online: Required[Literal["local_only", "offline", "online"]]

@@ -1,8 +1,8 @@
 """Types shared by RPC params, results and events: ids, enums, bounds and base classes.
 
-The API is defined only by msgspec structs. They decode requests and encode responses, and ``rpc.schema``
-generates the OpenRPC document and the TypeScript declarations from them. Fields have the same names in Python
-and JSON. Durations and timestamps are integer milliseconds (``*_ms``). A missing optional value is ``null``.
+The API is defined as msgspec structs. ``rpc.schema`` generates the OpenRPC document and the TypeScript
+declarations from these structs. Fields have the same names in Python and JSON. Durations and timestamps are
+integer milliseconds (``*_ms``). A missing optional value is ``null``.
 """
 
 from __future__ import annotations

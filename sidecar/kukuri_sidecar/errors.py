@@ -1,15 +1,12 @@
-"""Errors of all layers.
+"""The exceptions that all layers share.
 
-    SidecarError                      sent to the application: ``kind``, ``code``, ``retryable``, ``details``
-      10xx  process and profile state
-      11xx  peers
-      12xx  network
-      13xx  topics
-      14xx  limits
-    DecodeError                       bytes from outside did not parse; counted, never sent to the application
+A SidecarError is sent to the application. Its ``kind`` is a stable name for programs to match, such as
+"storage_error". Its message is for people and may change. Error codes are grouped by subject: process and
+profile (10xx), peers (11xx), network (12xx), topics (13xx) and limits (14xx).
 
-``kind`` is a stable name for programs to match, such as "storage_error". The error message is for people and
-may change. The first line of each class docstring appears in the API reference.
+A DecodeError means that external input is malformed. It is never sent to the application.
+
+The first line of each class docstring appears in the API reference.
 """
 
 from __future__ import annotations
@@ -158,7 +155,7 @@ class EnvLocked(SidecarError):
 
 
 class ProfileInUse(SidecarError):
-    """Another process (`pid`) uses this profile. End it, or choose another `data_dir`."""
+    """Another process (`pid`) uses this profile. Stop that process, or choose another `data_dir`."""
 
     kind, code, retryable = "profile_in_use", 1007, True
 
@@ -197,7 +194,7 @@ class HostIdentity(SidecarError):
 
 
 class InvalidPeer(SidecarError):
-    """Invalid endpoint id, `<id>@host:port` or ticket. `segment` names the bad part; `reason` says why."""
+    """The endpoint id, ticket or `<id>@host:port` is invalid. `segment` says where; `reason` says why."""
 
     kind, code = "invalid_peer", 1100
 
@@ -303,7 +300,7 @@ class MessageTooLarge(SidecarError):
 
 
 class ModeMismatch(SidecarError):
-    """The call conflicts with the topic's `mode`, `max_message_bytes` or `history`. Leave and rejoin.
+    """The topic has the wrong `mode`, `max_message_bytes` or `history`. To change them, leave and rejoin.
 
     History is available only if the topic is joined in mode `signed` with the `history` param.
     """
@@ -318,7 +315,10 @@ class NoNeighbors(SidecarError):
 
 
 class DuplicateMessage(SidecarError):
-    """Peers drop a payload that they saw in the last 90 s. Make each payload unique, or use mode `signed`."""
+    """This payload repeats one from the last 90 s. Add a counter to the payload, or use mode `signed`.
+
+    Peers drop duplicates. Mode `signed` makes each message unique by adding a sequence number.
+    """
 
     kind, code = "duplicate_message", 1304
 

@@ -1,6 +1,6 @@
 """Structs for the metrics and the health of a node.
 
-``node.insight`` fills them, ``rpc`` encodes them as they are, and diagnostics use them internally.
+``node.insight`` fills in these structs. RPC responses and diagnostics use them directly.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ def alias(text: str) -> Meta:
 
 
 def by(label: str, text: str) -> Meta:
-    """Return the metadata for a field that holds a dict of metrics.
+    """Return the metadata for a field that holds a dict of metrics. ``text`` describes the field.
 
-    In Prometheus output, each dict entry becomes one sample with the label ``<label>="<dict key>"``.
+    Each dict entry becomes one Prometheus sample. For example, if ``label`` is "source", the key "dht" is
+    exported as ``{source="dht"}``.
     """
     return Meta(description=text, extra={"label": label})
 

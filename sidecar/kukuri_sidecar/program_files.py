@@ -19,7 +19,7 @@ from typing import NoReturn, Protocol
 
 _CODE_SUFFIXES = {"so", "dylib", "pyd", "dll", "zip"}
 _COPY_BYTES = 1 << 16
-_IMPORT_PAUSE_S = 0.1  # A module that is being imported gets this long to finish before the exit.
+_IMPORT_PAUSE_S = 0.1  # On Windows, we give running imports this long to finish before we end the process.
 
 
 class ModuleArchive(Protocol):
@@ -46,7 +46,8 @@ def exit_now(code: int) -> NoReturn:
     try:
         _remove_copy()
         if sys.platform == "win32":
-            # Under Wine, exiting while another thread imports a module can hang. Block new imports.
+            # Under Wine, exiting while another thread imports a module can hang. Block new imports, and give
+            # running imports time to finish.
             _imp.acquire_lock()
             time.sleep(_IMPORT_PAUSE_S)
     finally:
@@ -62,7 +63,7 @@ def _remove_copy() -> None:
 
 
 class OriginalCodeFinder:
-    """Import hook that keeps loading the running version's modules after an update replaces its files."""
+    """Import hook that keeps loading the original modules after the program is updated on disk."""
 
     def __init__(self, folder: str, archive: ModuleArchive) -> None:
         self._folder = folder
@@ -76,7 +77,8 @@ class OriginalCodeFinder:
     ) -> ModuleSpec | None:
         """Find a module, or return None to let PyInstaller import it.
 
-        If an update has replaced the program's files, search a temporary copy of the old files.
+        If an update has replaced the program's files, our open handles still give the old contents. We copy
+        those contents to a temporary folder and search there.
         """
         # No lock is needed: Python holds its global import lock while it calls this method.
         if self.copy is None and any(map(_is_replaced, self._files_of(name))):
@@ -95,8 +97,8 @@ class OriginalCodeFinder:
         return [file for path, file in self._libraries.items() if stem in path or path.endswith(".zip")]
 
     def _make_copy(self) -> str:
-        # An update has replaced our files, but we can still read the old contents through our open handles.
-        # Imports are unsafe until the copy is complete, so do not use tempfile or shutil.
+        # Our open handles still give the old contents of the files that the update replaced. Do not import
+        # anything here, not even tempfile or shutil: the import would read the new files.
         temporary = os.environ.get("TMPDIR") or os.environ.get("TEMP") or "/tmp"  # noqa: S108
         copy = os.path.join(temporary, f"kukuri-sidecar-{os.urandom(8).hex()}")
         os.mkdir(copy, 0o700)

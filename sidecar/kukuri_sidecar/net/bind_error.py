@@ -1,4 +1,4 @@
-"""Socket bind errors with the same English text on every system, because Windows localises its messages."""
+"""Gives socket bind errors the same English text on every system. Windows would otherwise localise them."""
 
 from __future__ import annotations
 

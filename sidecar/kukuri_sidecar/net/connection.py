@@ -40,7 +40,7 @@ class ConnectionUser(Protocol):
 
 
 class Driver(Protocol):
-    """The methods of the QUIC endpoint that a connection calls."""
+    """The interface through which a connection uses its QUIC endpoint."""
 
     def wake(self) -> None:
         """Schedule pending packets to be sent at the end of this event loop iteration."""
@@ -188,10 +188,9 @@ class Connection:
         self._endpoint.wake()
 
     def try_addresses(self, addresses: Iterable[SocketAddr], *, is_mutual: bool = False) -> None:
-        """Probe new paths to the peer. The client side migrates to the first address that responds.
+        """Ping the peer at ``addresses``. The QUIC client migrates to the first address that responds.
 
-        Set ``is_mutual`` for hole punching, where both sides probe at once. The server side then also sends
-        pings, to open its NAT.
+        Set ``is_mutual`` for hole punching, where the QUIC server must also send pings to open its NAT.
         """
         if self.is_iroh:
             self.probe(addresses)

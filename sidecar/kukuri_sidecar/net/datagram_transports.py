@@ -91,7 +91,7 @@ class DatagramTransports:
             udp.hold(is_held)
 
     def drain(self) -> list[Datagram]:
-        """Return all datagrams that wait in the sockets."""
+        """Read and return the queued datagrams, up to ``MAX_DRAIN_BATCHES`` batches per socket."""
         waiting: list[Datagram] = []
         for udp in () if self.sockets is None else self.sockets.sockets:
             for _ in range(MAX_DRAIN_BATCHES):
@@ -116,6 +116,6 @@ class DatagramTransports:
     async def _serve(self, udp: UdpSocket, scope: anyio.CancelScope) -> None:
         with scope:
             await udp.run(self._on_batch)
-        # A rebind has replaced this socket and cancelled ``scope``. A shutdown never reaches this line, so
-        # the socket can still send CONNECTION_CLOSE.
+        # A rebind has replaced this socket, so close it. We avoid ``finally`` here, because it would also run
+        # at shutdown, when we still need the socket to send CONNECTION_CLOSE.
         udp.close()

@@ -33,7 +33,7 @@ from kukuri_sidecar.wire.dns_query import Rcode, encode_question
 if TYPE_CHECKING:
     from kukuri_sidecar.net.udp import Address
 
-# Send times of a lookup's queries, measured from the start of the lookup (iroh 1.4.1 address_lookup/dns.rs
+# A lookup sends its queries this many seconds after it starts (iroh 1.4.1 address_lookup/dns.rs
 # DNS_STAGGERING_MS).
 STARTS_S = (0.0, 0.2, 0.3, 0.6, 1.0, 2.0, 3.0)
 # Each delay varies randomly by up to this fraction (iroh-dns src/dns.rs MAX_JITTER_PERCENT).
@@ -55,9 +55,10 @@ async def look_up_txt(
 ) -> DnsMessage | None:
     """Query ``servers`` and return the first response that has TXT records.
 
-    Returns None if all servers report that no records exist. Raises DnsFailure if no records were found and
-    any server failed. The ``fallback`` servers are queried only if all ``servers`` fail. ``timeout_s``
-    applies to each query.
+    Returns None if every server reports that no records exist. Raises DnsFailure if a server failure leaves
+    the result unknown. ``timeout_s`` applies to each query.
+
+    If none of the ``servers`` works, the lookup is repeated with the ``fallback`` servers.
     """
     look_up = await _LookUp(name, TYPE_TXT, servers, timeout_s, rng, tally).run()
     if fallback and not look_up.is_answered:

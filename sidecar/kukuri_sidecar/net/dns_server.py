@@ -49,7 +49,7 @@ class DnsServer:
             try:
                 self._listener = await anyio.create_tcp_listener(local_host=host, local_port=port)
                 break
-            except OSError:  # a port that the system chose for UDP may be taken for TCP
+            except OSError:  # The OS picks a free UDP port, but the same TCP port may be in use.
                 self._udp.close()
                 if self._bind.port or not attempts_left:
                     raise

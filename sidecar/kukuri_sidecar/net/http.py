@@ -51,7 +51,7 @@ class HttpClient:
     """HTTP client for a single server, which keeps connections open between requests."""
 
     def __init__(self, url: str, proxy_url: str | None, max_body_bytes: int = MAX_BODY_BYTES) -> None:
-        """Both URLs are http or https; ``url`` may include a path, ``proxy_url`` may not."""
+        """``url`` and ``proxy_url`` must be http or https URLs. ``proxy_url`` must not have a path."""
         self._max_body_bytes = max_body_bytes
         self._url = url.rstrip("/")
         self._proxy_url = proxy_url

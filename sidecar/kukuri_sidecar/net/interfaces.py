@@ -56,9 +56,11 @@ def links() -> tuple[Link, ...]:
 def usable_addresses(links: Iterable[Link]) -> tuple[str, ...]:
     """Return the local unicast addresses that peers can dial, IPv4 first.
 
-    Loopback and link-local addresses are excluded. As in iroh, link-local IPv4 addresses are the fallback if
-    nothing else remains, as on two directly cabled machines. For privacy, a MAC-derived IPv6 address is
-    excluded if we have an address of another kind in the same /64.
+    Loopback addresses are never returned. Like iroh, we return link-local IPv4 addresses only as a last
+    resort, for example when a cable joins two machines directly.
+
+    For privacy, we omit an IPv6 address that reveals our MAC address, unless we have no alternative in that
+    /64.
     """
     ips = {address.ip for link in links for address in link.addresses}
     ips = {ip for ip in ips if not (ip.is_loopback or ip.is_unspecified or ip.is_multicast)}

@@ -66,7 +66,7 @@ class MovableTimer:
                 self.at = due()
             except Exception as exc:
                 # Pass the exception to the task in ``serve``. If raised here, it would only be logged.
-                if broken.done():  # The future is cancelled, so no task would see the exception.
+                if broken.done():  # The task has stopped waiting and would never see the exception.
                     raise
                 broken.set_exception(exc)
             else:

@@ -40,7 +40,7 @@ class GroupSocket:
     """A UDP socket that has joined the mDNS multicast group on one interface."""
 
     def __init__(self, link: Link, family: socket.AddressFamily) -> None:
-        """Join the mDNS group. Raises OSError if the interface lacks multicast or the port is reserved."""
+        """Join the mDNS group. Raises OSError if multicast is unavailable or binding the port fails."""
         self.link = link
         self.family = family
         self.refusal: int | None = None  # error number of the last ``send``, None if it worked

@@ -23,8 +23,8 @@ def proxy_for(url: str, configured: str | None, environ: Mapping[str, str]) -> s
     """Return the proxy URL to use for ``url``, or None to connect directly.
 
     A ``configured`` proxy always wins. Otherwise the proxy comes from ``https_proxy``, ``http_proxy`` or
-    ``all_proxy`` (also in upper case). These variables are ignored if the proxy's scheme is unsupported, or
-    if the host is loopback or listed in ``no_proxy``.
+    ``all_proxy`` (also in upper case). These variables do not apply if ``url`` points to loopback or matches
+    ``no_proxy``. A variable with an unsupported proxy scheme is ignored.
 
     Peers can send us malformed URLs, so a parse error in ``url`` returns None instead of raising.
     """

@@ -135,8 +135,8 @@ class QuicEndpoint:
         ``moved`` is called when a peer's address changes. ``noted`` is called with the payload of each QUIC
         DATAGRAM frame. ``other_datagrams``, if given, is called with non-QUIC datagrams.
 
-        The endpoint uses the ``relays`` transport only for sending. The caller must pass that transport's
-        incoming datagrams to ``QuicEndpoint.relayed()``.
+        The endpoint writes to the ``relays`` transport but does not read from it. The caller must pass
+        incoming relayed datagrams to ``QuicEndpoint.relayed()``.
         """
         self.dials = DialCounters()
         # Called when an iroh peer announces a new address of its own.
@@ -209,12 +209,13 @@ class QuicEndpoint:
         """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.
 
         Pass the result to ``move`` to start using the sockets, or to ``release`` to discard them. If an
-        address is unchanged, its existing socket is reused. With ``anew``, port 0 always gets a new socket.
+        address is unchanged, its existing socket is reused. To get a new ephemeral port instead, request port
+        0 and set ``anew``.
         """
         return UdpSockets(v4, v6, self._running(), anew=anew)
 
     def release(self, sockets: UdpSockets) -> None:
-        """Discard the result of ``bind``: close its sockets, except those that the endpoint is using."""
+        """Undo ``bind`` by closing the sockets that it created. Existing sockets that it reused stay open."""
         sockets.close(but=self._carriers.sockets)
 
     def move(self, sockets: UdpSockets) -> bool:

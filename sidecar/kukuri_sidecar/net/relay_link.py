@@ -145,8 +145,8 @@ class RelayLink:
         except RelayUnavailable as exc:
             if url == root or exc.details["reason"] != "HTTP status 404":
                 raise
-        # After a 404, retry at the root path. Older sidecars and iroh-relay before 1.5.0 ignore the path of a
-        # relay URL, so the URLs that they advertise may have a wrong path.
+        # After a 404, retry without the URL's path. A peer may advertise a wrong path without noticing,
+        # because some clients ignore the path (our older releases, and iroh-relay before 1.5.0).
         return await self._connect(root, stack), root
 
     async def _connect(self, url: str, stack: AsyncExitStack) -> WebSocket:

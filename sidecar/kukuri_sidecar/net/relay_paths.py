@@ -31,11 +31,11 @@ PORT = 12_345  # The virtual addresses of relayed peers all use this dummy port,
 MAX_LINKS = 16  # limit on simultaneous relay connections; each takes 100 KB with TLS
 # Rate limit on new relay connections: peers supply relay URLs, and must not make us flood those servers.
 OPENINGS_PER_S, OPENING_BURST = 0.5, 32
-# QUIC addresses each relayed peer by a placeholder IP. An LRU cache of this size maps these IPs back to
-# peers. An evicted peer is added again when it sends a datagram.
+# Each relayed peer gets a placeholder IP for the QUIC stack to use. An LRU cache of this size maps these IPs
+# back to peers. An evicted peer is added again when it sends a datagram.
 MAX_PATHS = 4_096
-# A relay connection closes after this long without datagrams, as in iroh. Our home relay, through which peers
-# reach us, is exempt.
+# Like iroh, we close a relay connection that is idle for this long. We stay connected to our home relay,
+# because peers reach us through it.
 IDLE_S = 60.0
 
 _log = logging.getLogger(__name__)
@@ -198,9 +198,9 @@ class RelayPaths:
         return lost
 
     def link_in_use(self, url: str) -> RelayLink | None:
-        """Return the relay's client, creating it if needed.
+        """Return our connection to the relay, opening it if needed.
 
-        Unlike ``link``, this method does not cut short the reconnect backoff of a disconnected client.
+        Unlike ``link``, this method respects the reconnect backoff if the connection is down.
         """
         return self._links.get(url) or self.link(url)
 

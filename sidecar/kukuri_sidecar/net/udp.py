@@ -32,8 +32,8 @@ BATCH = 64
 # Requested size of the send and the receive buffer; the kernel may grant less (net.core.rmem_max).
 BUFFER_BYTES = 2 << 20
 MAX_DATAGRAM_BYTES = 65_535
-# Only Linux sets "don't fragment" by default (ip(7), IP_PMTUDISC_WANT). Elsewhere an oversized probe may
-# arrive in fragments, so path MTU discovery cannot work.
+# Path MTU discovery needs the "don't fragment" flag. We rely on the OS default, and only Linux sets the flag
+# by default (ip(7), IP_PMTUDISC_WANT).
 FORBIDS_FRAGMENTS = sys.platform == "linux"
 
 # Linux socket options for GSO and GRO, which send or receive several datagrams per system call (udp(7)).
@@ -161,7 +161,7 @@ class UdpSocket:
             except Exception as exc:
                 # Pass the exception to the task in ``run``. If raised here, it would only be logged.
                 loop.remove_reader(self._socket)
-                if broken.done():  # The future is cancelled, so no task would see the exception.
+                if broken.done():  # The task has stopped waiting and would never see the exception.
                     raise
                 broken.set_exception(exc)
 
@@ -298,8 +298,8 @@ class UdpSockets:
     ) -> None:
         """Bind the given addresses. On failure, close the newly bound sockets and raise OSError.
 
-        ``before`` holds the previous sockets, which stay open. A previous socket is reused if it has the
-        requested address. If ``anew`` is set, a request for port 0 always gets a new socket.
+        ``before`` holds the previous sockets, which stay open. If an address is unchanged, its previous
+        socket is reused, even for port 0. Set ``anew`` to get a new ephemeral port for port 0.
 
         On a machine without IPv6, a ``v6`` of ``[::]:0`` is skipped without an error.
         """

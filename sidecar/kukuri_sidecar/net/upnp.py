@@ -31,8 +31,7 @@ _CONFLICTS = ("718", "729")
 class RouterRefuses(Exception):
     """The router refused a request, sent an invalid answer or did not answer.
 
-    The port mapping service always catches this exception. ``code`` is the router's error code or a short
-    reason.
+    ``code`` is the router's error code or a short reason.
     """
 
     def __init__(self, code: str) -> None:

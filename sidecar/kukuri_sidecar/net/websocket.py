@@ -26,8 +26,8 @@ READ_BYTES = 65_536
 # A read of n bytes may contain at most ``MAX_SMALL_FRAMES + n // LEAST_FRAME_BYTES`` frames. Without this
 # limit, a flood of empty frames would block the event loop for 0.3 s per 64 KiB.
 MAX_SMALL_FRAMES = 64
-# Flood detection allows one WebSocket frame per this many received bytes. Honest traffic stays below that
-# rate, because a frame with a datagram has at least 50 bytes.
+# If the average frame is smaller than this, we assume a flood. A normal frame carries a relayed QUIC packet
+# and has at least 50 bytes.
 LEAST_FRAME_BYTES = 32
 SWITCHING_PROTOCOLS = 101
 SEND_S = 5.0  # the connection counts as dead if a write blocks for this long
@@ -213,7 +213,10 @@ async def connect(
 
 
 def _load(with_tls: bool) -> tuple[httpcore.AsyncNetworkBackend, ssl.SSLContext | None]:
-    """Import wsproto (11 ms, 0.5 MiB) and load the HTTP client. Blocks, so call it in a thread."""
+    """Import wsproto and load the HTTP client. This blocks, so call it in a thread.
+
+    Importing wsproto takes 11 ms and 0.5 MiB of memory.
+    """
     import wsproto  # noqa: F401
 
     return load_client(with_tls)

@@ -30,11 +30,14 @@ def require_own_key(node: Node) -> None:
 
 
 async def find_key(pow_bits: int) -> SecretKey:
-    """Return a new key whose endpoint id has at least ``pow_bits`` of proof of work; may be cancelled."""
+    """Search for a key whose endpoint id has at least ``pow_bits`` of proof of work.
+
+    Cancelling the call stops the search.
+    """
     search = identity.KeySearch(pow_bits)
     if not pow_bits:
-        # Without proof of work, generating a key is fast and needs no thread. As a result, the next RPC
-        # request already sees the new identity.
+        # Without proof of work, generating a key is fast, so we do it inline. If we awaited a thread, the
+        # next RPC request could run in the meantime and see the old identity.
         return search.run()
     try:
         return await anyio.to_thread.run_sync(search.run, abandon_on_cancel=True)
@@ -46,8 +49,8 @@ async def rotate_identity(node: Node, secret: SecretKey, deadline_s: float) -> N
     """Shut ``node`` down and return a new, not yet running node with the key ``secret``.
 
     The new node keeps the topics, per-peer settings, known addresses, configuration and the application's
-    discovery backends. Raises HostIdentity if the application supplied the key, and StorageError if the new
-    key cannot be written. In both cases the old node keeps running.
+    discovery providers. Raises HostIdentity if the old key came from the application, and StorageError if the
+    new key cannot be written. In both cases the old node keeps running.
     """
     require_own_key(node)
     async with node.live_config.lock:

@@ -67,8 +67,8 @@ class Node:
         nearby = LocalNetworkRendezvous(self.endpoint_id, peers, context.timer_queue)
         self.discovery = add(DiscoveryService(context, local, dht, providers, nearby, state.freshness))
         self.udp = add(UdpMonitor(context, transport, dht, local, self.discovery))
-        # The health monitor (Insight) reports only changes. Start it before the remaining services, so that
-        # it does not miss the moment when discovery first becomes healthy.
+        # Services start in the order in which they are added. Add the health monitor (Insight) early, so that
+        # it is running by the time discovery first becomes healthy.
         self.insight = add(Insight(self))
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))

@@ -63,7 +63,7 @@ def begin(options: NodeOptions, profile: Profile | None) -> StartupState:
     records = memory.records() if memory else []
     opinions = memory.opinions() if memory else []
     bans = memory.bans() if memory else []
-    # Load the saved routing table even if the DHT is disabled, because it may be enabled later.
+    # A disabled DHT may be enabled later, so we still load its saved routing table.
     keeps_dht = files and config.dht.persist_table
     saved = DhtMemory(files, config.dht.bootstrap_nodes).nodes() if files and keeps_dht else {}
     warnings += files.warnings if files else []

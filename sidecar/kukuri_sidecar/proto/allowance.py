@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-# The token bucket's capacity, in seconds of traffic at the rate limit. Averaged over ten seconds, traffic
-# thus exceeds the limit by at most 1 %.
+# The token bucket's capacity, in seconds of traffic at the rate limit. In any 10 s, we thus allow at most
+# 10.1 seconds' worth of traffic.
 BURST_S = 0.1
 
 

@@ -13,7 +13,7 @@ KeyT = TypeVar("KeyT", bound=Hashable)
 ItemT = TypeVar("ItemT")
 
 HOLD_S = 0.2  # Longest wait for a missing message; kept short so that one loss does not stall a conversation.
-MAX_HELD = 1_024  # Limit on buffered messages, over all authors.
+MAX_HELD = 1_024  # Limit on the total number of buffered messages.
 MAX_HELD_BYTES = 4 << 20  # Limit on the total size of the buffered messages.
 # We track the next sequence number of this many senders, with LRU eviction. A message author counts as a new
 # sender after each restart.

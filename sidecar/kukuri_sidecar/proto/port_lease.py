@@ -1,7 +1,7 @@
 """Creates, renews and deletes one UDP port mapping on a router, using PCP or the older NAT-PMP.
 
 Call ``begin`` first. Then call ``receive`` for each datagram from the router, and ``on_deadline`` when
-``now >= deadline()``. Each method returns datagrams to send. ``LeaseEnded`` means that the mapping is gone.
+``now >= deadline()``. Each method returns datagrams to send, or raises ``LeaseEnded`` if the mapping is gone.
 """
 
 from __future__ import annotations
@@ -108,7 +108,8 @@ class PortLease:
         epoch_s = (pcp if data[:1] == bytes([pcp.VERSION]) else nat_pmp).announced_epoch_s(data)
         if epoch_s is None or epoch_s > now - self._granted_at + EPOCH_SLACK_S or self._tries:
             return
-        # Schedule a renewal to restore the lost mapping, unless such a renewal is already scheduled.
+        # Schedule a renewal to restore the lost mapping. If ``_restored_at`` is in the future, a renewal is
+        # already scheduled for that time.
         if now >= self._restored_at:
             self._restored_at = max(now, self._restored_at + LEAST_PAUSE_S)
         self._due = min(self._due, self._restored_at)

@@ -28,7 +28,8 @@ class ReplayWindows(Generic[KeyT]):
     def is_fresh(self, key: KeyT, number: int) -> bool:
         """Return whether the sequence number is unseen and has not fallen behind the anti-replay window.
 
-        This check does not update the window, so a forged message cannot block the genuine message.
+        This check does not mark the number as seen. Verify the message's signature first and then call
+        ``record``, so that a forgery cannot use up a number.
         """
         top, seen = self._windows.get(key, (0, 0))
         behind = top - number

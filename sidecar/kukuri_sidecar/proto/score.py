@@ -39,7 +39,7 @@ class Fault(StrEnum):
 
     FLOOD = "flood"  # The peer exceeded its rate limit. Each second over the limit counts as one fault.
     MALFORMED = "malformed"  # The peer sent a frame that cannot be decoded.
-    # The peer announced a message with IHave, but no peer delivered it when we asked.
+    # The peer announced a message with IHave. We requested the message, but it never arrived.
     FALSE_PROMISES = "false_promises"
     # The peer answered a history request with messages that are forged or outside the requested limits.
     FALSE_HISTORY = "false_history"
@@ -148,7 +148,8 @@ class Score:
     ) -> Ban | None:
         """Penalise the peer for ``count`` occurrences of ``fault``. Return the resulting ban, if any.
 
-        ``weight`` is an application-specific score from -100 to 100, which is added to the peer's score.
+        ``weight`` is the application's rating of the peer, from -100 to 100. We ban the peer if its score
+        plus ``weight`` falls below ``BANNED_BELOW``.
         """
         rating = self._rating(peer, now)
         rating.seen[fault] = rating.seen.get(fault, 0) + count

@@ -4,8 +4,9 @@ We sample the RTT by measuring how long written data takes to be acknowledged. T
 above the minimum RTT indicate a standing queue (as in CoDel), locally or in a router. The limit then drops to
 slightly more than the bandwidth-delay product.
 
-If other senders fill the queue, sending less does not lower the RTT, and our limit would keep shrinking. The
-minimum RTT therefore expires. We then drain our data in flight and measure again, like BBR's ProbeRTT.
+If other senders fill the queue, sending less does not lower the RTT, and our limit would keep shrinking. To
+prevent that, we measure the minimum RTT afresh once our estimate is old. Like BBR's ProbeRTT, we first drain
+our data in flight.
 """
 
 from __future__ import annotations
@@ -16,29 +17,31 @@ from math import inf
 STANDING_S = 0.15
 # Writing pauses when an acknowledgement is overdue by this much. The margin allows for one retransmission.
 LATE_S = 0.3
-SLACK_S = 0.1  # The window allows this much queueing delay, so that the path is never idle.
+# Under congestion, the send window is delivery rate * (minimum RTT + SLACK_S). The slack keeps the path busy.
+SLACK_S = 0.1
 FLOOR_BYTES = 2_400  # The smallest window is two packets, like the minimum congestion window of RFC 9002.
 # Above this size, the send window becomes unlimited. That is safe, because the gossip layer has its own,
 # stricter cap on unacknowledged bytes.
 CEILING_BYTES = 1 << 20
 GROWTH = 1.25
-# While the window is unlimited, we wait this long between delay measurements, to avoid timing every write.
+# On an uncongested path, we wait this long between RTT samples, to avoid timing every write.
 PAUSE_S = 0.03
 # RTT samples are clamped to this minimum, because subtracting the peer's reported ACK delay can make them
 # negative.
 LEAST_S = 0.001
-# The estimate of the path's minimum delay expires after this long, unless a new sample confirms it.
+# Our estimate of the minimum RTT becomes stale after this long without an equal or lower sample.
 TRUST_S = 5.0
 
 
 class SendWindow:
     """A delay-based limit on the unacknowledged bytes sent to one peer.
 
-    ``limit`` is ``inf`` until the path shows congestion. The caller supplies RTT samples, one after another:
+    ``limit`` is ``inf`` until the path shows congestion. The class measures the RTT of one write at a time,
+    with the caller's help:
 
-    1. The attribute ``watch_at`` says when a sample is due. Call ``wrote`` when you next send data.
-    2. The attribute ``late_at`` is the deadline for the ACK. If it passes, call ``hold`` before sending more.
-    3. Call ``acknowledged`` when the ACK arrives.
+    1. On the first write after the time ``watch_at``, call ``wrote()`` to start the measurement.
+    2. If no ACK has arrived by the time ``late_at``, call ``hold()`` to pause sending.
+    3. When the ACK arrives, call ``acknowledged()`` to update ``limit``.
     """
 
     __slots__ = (
@@ -97,8 +100,8 @@ class SendWindow:
         self.late_at = inf
         self.watch_at = now + PAUSE_S if self.limit == inf else now
         took_s = max(now - self._at, LEAST_S)
-        # If we paused sending to wait for this ACK, resume. One late ACK does not prove a standing queue: a
-        # retransmission may have caused the delay.
+        # If we paused sending because this ACK was overdue, resume now: the cause may have been just one lost
+        # packet. Cap the limit according to the measured delivery rate.
         if self._saved_limit is not None:
             self._rate = self._size / took_s
             self.limit, self._saved_limit = min(self._saved_limit, self._fitting()), None
@@ -108,8 +111,8 @@ class SendWindow:
         least_s, self._before_s = min(took_s, self._before_s), took_s
         if least_s > self._min_rtt_s + STANDING_S:
             self._rate = self._size / took_s
-            # If the minimum RTT has expired, pause writing (limit 0) until all our data is acknowledged. The
-            # next RTT sample then excludes any queueing delay that we caused.
+            # If our estimate of the minimum RTT is stale, pause writing (limit 0) until all our data is
+            # acknowledged. The next RTT sample then excludes any queueing delay that we caused.
             self.limit = 0 if now >= self._min_rtt_at + TRUST_S else self._fitting()
         elif is_proof:
             self.limit = self._fitting()

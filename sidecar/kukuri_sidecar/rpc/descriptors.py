@@ -1,4 +1,7 @@
-"""Reserves file descriptors 0 and 1 for JSON-RPC. Imports almost nothing, so that it can run first."""
+"""Reserves file descriptors 0 and 1 for JSON-RPC.
+
+This module imports almost nothing, so that it can run before any library prints to stdout.
+"""
 
 from __future__ import annotations
 

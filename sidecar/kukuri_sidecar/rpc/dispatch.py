@@ -1,8 +1,7 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-Async and queued requests run through the jsonrpcserver library. All other requests call their method
-directly. We limit our use of the library because it takes 83 ms to import and, on its own, fails 7 of our 22
-conformance tests.
+The jsonrpcserver library only invokes the handlers of async and queued requests. We implement the rest
+ourselves, because the library fails 7 of our 22 conformance tests and takes 83 ms to import.
 
 The networking code uses anyio, but this module uses plain asyncio. jsonrpcserver needs asyncio, and the first
 response should not wait for anyio to be imported.
@@ -84,7 +83,7 @@ class Dispatcher:
     The constructor takes these callbacks:
 
     - ``send`` writes a response.
-    - ``wake`` signals that a pending request has ended, so the dispatcher may have room for more input.
+    - ``wake`` is called when a pending request ends, so that the caller can resume reading requests.
     - ``may_start`` returns whether another request may start now.
     - ``refuse`` returns an error if a method is currently unavailable, otherwise None.
     - ``on_error`` receives the method name and the error of each failed request.
@@ -175,7 +174,7 @@ class Dispatcher:
     # --- Validating and admitting incoming messages
 
     def _reject(self, frame: Frame, error: ParseError) -> None:
-        """Send a parse error for ``frame``, using the frame's request ids if they can be recovered."""
+        """Send a parse error for ``frame``. A batch gets one error per request, if we can recover the ids."""
         ids = recover_ids(frame)
         if not isinstance(ids, list):
             self._send(self._failure(ids, error))
@@ -323,7 +322,7 @@ class _Reply(Protocol):
 
 
 def _discard_response(reply: _Reply, _body: bytes | None, calls: Sequence[Call]) -> None:
-    """Complete a JSON-RPC notification without a response: ``reply`` sends nothing if the body is None."""
+    """Complete a JSON-RPC notification without sending a response."""
     reply(None, calls)
 
 
@@ -335,8 +334,8 @@ def _key(call: Call) -> tuple[type, Id] | None:
 class _Request:
     """A pending JSON-RPC request or notification: it is queued, or running in a task."""
 
-    # Cancelling the request cancels this task. None while the request is queued. jsonrpcserver runs the
-    # handler in a child task, which then replaces our task here. The two result types differ, hence Any.
+    # The task that runs this request, kept for cancellation. None while the request is queued.
+    # The result type is Any because the jsonrpcserver library may create the task.
     task: asyncio.Task[Any] | None = None
     has_begun = False  # True once the method's code has started to run
     is_executing = False

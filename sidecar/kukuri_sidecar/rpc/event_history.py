@@ -12,8 +12,7 @@ from struct import Struct
 from typing import NamedTuple
 
 PIECE_BYTES = 1 << 16
-# Header of a stored event: sequence number, count, bytes charged against the queue's limit, and JSON length.
-# The count is 1 for an ordinary event, and n for a notice that n events were dropped.
+# Header of a serialised ``PastEvent``: its fields ``seq``, ``counts`` and ``bytes``, then ``len(tail)``.
 _HEAD = Struct("=QQQQ")
 
 

@@ -1,4 +1,4 @@
-"""The event queue of one subscription: filter, sequence numbers, drops and replay (see ``rpc.feed``)."""
+"""Queues the events of one subscription, and keeps sent events for replay (see ``rpc.feed``)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.rpc.handovers import Handovers
 
 MAX_EVENTS = 4096  # maximum number of events per subscription, including sent events kept for replay
 # A subscription counts dropped events separately for up to this many topics (a node joins at most 64 by
-# default). Events of any further topics are counted as if they had no topic.
+# default). Any further topics share one counter.
 MAX_TOPICS = 256
 
 _HEADER = b'{"jsonrpc":"2.0","method":"event","params":{"subscription":%d,"seq":%d,%b'
@@ -43,8 +43,8 @@ class _Bucket:
 class EventQueue:
     """The filter and the event queue of one subscription.
 
-    ``length`` is the number of queued events and ``bytes`` their approximate encoded size. ``told`` keeps
-    sent events for replay.
+    ``length`` is the number of queued events and ``bytes`` their approximate encoded size. The attribute
+    ``told`` holds the events already sent, for replay.
     """
 
     __slots__ = (

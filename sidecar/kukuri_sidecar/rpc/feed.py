@@ -24,7 +24,7 @@ from kukuri_sidecar.rpc.event_queue import MAX_EVENTS, MAX_TOPICS, TYPE_NAMES, E
 from kukuri_sidecar.rpc.handovers import Handovers
 
 MAX_SUBSCRIPTIONS = 8
-MAX_BYTES = 8 << 20  # maximum size of the events of all subscriptions, including those kept for replay
+MAX_BYTES = 8 << 20  # limit on the total size of queued and replayable events, across all subscriptions
 MERGE_S = 1.0  # we report at most one state change per node, peer or topic within this interval
 # We throttle state-change events for at most this many peers and topics at once. Events about any further
 # peers and topics are sent unthrottled.
@@ -88,10 +88,12 @@ class Feed:
         return self._last_number
 
     def resume(self, number: int, after_seq: int, ts_ms: int) -> None:
-        """Rewind a subscription to replay the events after ``after_seq``. Call ``release`` to start.
+        """Rewind a subscription to replay the events after ``after_seq``.
 
-        If some of those events are no longer stored, a ``lagged`` event reports how many. Raises
-        UnknownSubscription, or InvalidParams if ``after_seq`` exceeds the latest sequence number.
+        Delivery pauses until you call ``release``. If some events are no longer stored, a ``lagged`` event
+        reports how many are missing.
+
+        Raises UnknownSubscription, or InvalidParams if ``after_seq`` exceeds the latest sequence number.
         """
         subscription = self._require(number)
         if after_seq > subscription.last_seq:
@@ -110,7 +112,7 @@ class Feed:
     def unsubscribe(self, number: int) -> tuple[int, int]:
         """End a subscription and return (last sequence number, number of undelivered events).
 
-        Dropped events that were already reported to the application do not count as undelivered.
+        The count excludes dropped events whose loss we have already reported to the application.
         """
         subscription = self._require(number)
         del self._subscriptions[number]
@@ -133,10 +135,10 @@ class Feed:
             self._push(event, ts_ms)
 
     def hand_over(self, event: events.Event, ts_ms: int, done: Callable[[bool], object]) -> bool:
-        """Queue an event and track its delivery. Return whether any subscription matches the event.
+        """Queue an event and track its delivery. The event must not belong to a topic.
 
-        If so, ``done(True)`` is called once the event is written to stdout, or ``done(False)`` if the event
-        is dropped. The event must not belong to a topic.
+        We call ``done(True)`` once the event is written to stdout, or ``done(False)`` if it is dropped. If no
+        subscription matches the event, we return False and never call ``done``.
         """
         queues = [one for one in self._subscriptions.values() if one.wants(TYPE_NAMES[type(event)], None)]
         self.handovers.watch([(one.number, one.last_seq + 1) for one in queues], done)
@@ -194,7 +196,7 @@ class Feed:
     def _hold(self, event: events.Event, key_field: str, now: float, ts_ms: int) -> bool:
         """Delay a state-change event if necessary, and return whether it was delayed.
 
-        Each node, peer or topic gets at most one such event per second.
+        We send at most one such event per second about the same node, peer or topic.
         """
         key = (TYPE_NAMES[type(event)], getattr(event, key_field) if key_field else "")
         state = self._states.get(key)

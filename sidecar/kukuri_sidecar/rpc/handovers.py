@@ -18,12 +18,15 @@ class Handovers:
 
     def __init__(self) -> None:
         # Each subscription queues its own copy of an event. This dict maps each copy to (all copies of the
-        # event, the event's callback).
+        # event, the callback that reports its delivery).
         self._queued: dict[_Copy, tuple[list[_Copy], _Done]] = {}
         self._writing: list[_Done] = []
 
     def watch(self, copies: list[_Copy], done: _Done) -> None:
-        """Track an event's delivery. ``copies`` identifies the event in each subscription's queue."""
+        """Track an event's delivery, and report the outcome to ``done``.
+
+        Each subscription queues its own copy of the event. ``copies`` lists the ids of these copies.
+        """
         self._queued.update(dict.fromkeys(copies, (copies, done)))
 
     def dequeued(self, subscription: int, seq: int) -> None:
@@ -40,7 +43,7 @@ class Handovers:
             self._writing.pop()(True)
 
     def dropped(self, subscription: int, seq: int) -> None:
-        """Record that a subscription dropped an event. If no copy is left, notify the event's producer."""
+        """Record that a subscription dropped an event. Delivery fails if no other subscription holds it."""
         if watched := self._queued.pop((subscription, seq), None):
             copies, done = watched
             copies.remove((subscription, seq))

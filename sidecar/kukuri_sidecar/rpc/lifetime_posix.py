@@ -19,8 +19,8 @@ from typing import Any
 assert sys.platform != "win32"  # noqa: S101 - makes mypy skip this module on Windows
 
 PARENT_GONE = "parent gone"
-# We want kqueue to wake us when stdin closes, not whenever data arrives, so we set this huge low-water mark.
-# macOS clamps the mark to the pipe's buffer size.
+# A kqueue low-water mark larger than any pipe buffer. With this mark, macOS wakes us only when stdin is full
+# or closed, not whenever data arrives.
 ANY_PIPE_BYTES = 1 << 30
 PARENT_POLL_MS = 500  # Without a pidfd, we check at this interval whether the parent process is alive.
 
@@ -85,10 +85,10 @@ def _wait_by_kqueue(stdin_fd: int, parent_pid: int) -> bool:
                 return True
         if os.getppid() != parent_pid:
             return True
-    # With the huge low-water mark, this filter fires only when the pipe is full or closed (XNU, sys_pipe.c),
-    # so ordinary input does not wake this thread. KQ_EV_CLEAR keeps a full pipe from firing continuously.
+    # KQ_NOTE_LOWAT keeps ordinary input from waking this thread: the filter fires only when the pipe is full
+    # or closed (XNU, sys_pipe.c). ``once`` makes it edge-triggered, so a full pipe causes no busy loop.
     hang_up = bsd.kevent(stdin_fd, bsd.KQ_FILTER_READ, once, bsd.KQ_NOTE_LOWAT, ANY_PIPE_BYTES)
-    with suppress(OSError):  # if kqueue cannot watch stdin, the RPC reader still sees EOF
+    with suppress(OSError):  # if kqueue cannot watch stdin, we still get EOF when we read from it
         queue.control([hang_up], 0)
     while True:
         for event in queue.control(None, 1):

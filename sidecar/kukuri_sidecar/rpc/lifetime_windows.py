@@ -20,7 +20,7 @@ CONSOLE_EVENTS = {0: "Ctrl-C", 1: "Ctrl-Break", 2: "console closed", 5: "logged 
 LAST_KEY_EVENT = 1
 SYNCHRONIZE, QUERY_LIMITED_INFORMATION = 0x10_0000, 0x1000
 ERROR_INVALID_PARAMETER = 87  # OpenProcess fails with this code if the process does not exist
-FILE_PIPE_LOCAL_INFORMATION = 24  # This NtQueryInformationFile class describes a pipe (ntifs.h).
+FILE_PIPE_LOCAL_INFORMATION = 24  # Asks NtQueryInformationFile for the details of a pipe (ntifs.h).
 NAMED_PIPE_STATE = 8  # Index of NamedPipeState among the 32-bit fields that NtQueryInformationFile returns.
 FILE_PIPE_CLOSING_STATE = 4  # A pipe enters this state when its other end is closed.
 STDIN_POLL_S = 0.1  # We check at this interval whether stdin has been closed.
@@ -41,7 +41,8 @@ def watch(
     def on_console(event: int) -> bool:
         on_end(CONSOLE_EVENTS.get(event, f"console event {event}"))
         if event > LAST_KEY_EVENT:
-            # Windows kills the process when this handler returns, so block here until shutdown is done.
+            # Windows kills the process when this handler returns. Sleep instead, so that the main thread has
+            # time to shut down and exit the process.
             time.sleep(60)
         return True
 
@@ -68,8 +69,7 @@ def _outlives_parent(pid: int) -> bool:
         process = _winapi.OpenProcess(SYNCHRONIZE | QUERY_LIMITED_INFORMATION, False, pid)
     except OSError as exc:
         return exc.winerror == ERROR_INVALID_PARAMETER
-    # A process that started after us cannot be our parent. In that case the parent has already exited, and
-    # Windows has reused its pid.
+    # Wait only if the process is older than ours. A younger process has merely reused our dead parent's pid.
     if _creation_time(process) <= _creation_time(_winapi.GetCurrentProcess()):
         _winapi.WaitForSingleObject(process, _winapi.INFINITE)
     return True
@@ -88,8 +88,8 @@ def _hangs_up(fd: int) -> bool:
 
     We poll the pipe's state, which works even if the pipe holds unread input.
 
-    The loop does not wake up while the pipe is idle. Another thread is then blocked reading the pipe, and
-    Windows suspends our query until that read returns.
+    Polling an idle stdin uses no CPU time. The thread that reads our requests has a read pending on the pipe,
+    and Windows suspends our query until that read returns.
     """
     query = ctypes.windll.ntdll.NtQueryInformationFile
     handle = wintypes.HANDLE(msvcrt.get_osfhandle(fd))

@@ -16,7 +16,7 @@ from kukuri_sidecar.rpc.framing import MAX_FRAME_BYTES, Frame, FramingFault, Ove
 MAX_DEPTH = 32
 MIN_INTEGER, MAX_INTEGER = -(1 << 63), (1 << 64) - 1  # accepted integers fit into int64 or uint64
 
-# A request id must have exactly one of these types. isinstance() would wrongly accept a bool as an int.
+# The valid types of a request id. Check with type(), because isinstance() would accept a bool as an int.
 _IDS = (int, str, float, type(None))
 _PARAMS = (dict, list)
 _encoder = msgspec.json.Encoder()
@@ -73,7 +73,7 @@ def parse(frame: Frame) -> object:
 
 
 def classify(message: object) -> Literal["request", "notification", "answer", "invalid"]:
-    """Classify a message. Unknown members are tolerated; an id may be a string, a number or null."""
+    """Classify a message. Unknown JSON keys are ignored; an id may be a string, a number or null."""
     if not isinstance(message, dict) or message.get("jsonrpc") != "2.0":
         return "invalid"
     if "method" not in message:

@@ -316,7 +316,7 @@ def _config_fields(
         if "$ref" in about:
             yield from _config_fields(schemas[_name(about)], schemas, about["default"], f"{before}{name}.")
         else:
-            # A list field has no default in its own schema, so use the default of the enclosing struct.
+            # The schema of a list field has no default, so look the field up in its parent's ``defaults``.
             yield before + name, {"default": defaults.get(name), **about}
 
 

@@ -1,7 +1,7 @@
 """Method declarations: ``@rpc`` turns a function into a ``Method`` whose signature defines the schema.
 
 ``rpc.dispatch`` implements JSON-RPC. This module adds our own rules: params are passed by name, unknown keys
-are errors, and the result is exactly the declared struct.
+are errors, and the result has exactly the function's annotated return type.
 """
 
 from __future__ import annotations
@@ -90,8 +90,8 @@ def rpc(
 
     The function may be async or return an awaitable. ``errors`` lists the errors specific to this method.
 
-    An ``early`` method works before ``initialize`` and bypasses the request queue and jsonrpcserver. Declare
-    it with plain ``def`` if it must run before the next request: an ``async def`` starts later, in a task.
+    With ``early=True``, the method works before ``initialize`` and never waits in the request queue. An early
+    method written with plain ``def`` runs before the next request; an ``async def`` starts later, in a task.
     """
 
     def declare(handler: Callable[..., object]) -> Method:

@@ -44,7 +44,10 @@ class StdoutQueue:
         self._wake()
 
     def take(self) -> bytearray:
-        """Dequeue about CHUNK_BYTES of output, responses first. A shorter result means an empty queue."""
+        """Dequeue the next chunk of output, responses first.
+
+        If the chunk is shorter than ``CHUNK_BYTES``, the queue is now empty.
+        """
         if len(self._answers) > CHUNK_BYTES:
             chunk = self._answers[:CHUNK_BYTES]
             del self._answers[:CHUNK_BYTES]

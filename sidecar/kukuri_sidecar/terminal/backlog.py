@@ -30,7 +30,7 @@ class Backlog:
         self._is_ending = False
 
     def on_late_message(self) -> None:
-        """Signal that a peer has sent us a message that we had missed, so that the message gets printed."""
+        """Wake the printing thread, because a missed message has arrived from a peer."""
         with self._changed:
             self._late_messages += 1
             self._changed.notify()

@@ -41,9 +41,9 @@ class Chat:
 
             self.editor = LineEditor()
         self._screen = console()
-        # Ids of the messages already printed. We must remember each id while its message is in the chat
-        # history, or we would print the message again. The factor 4 is a safety margin, because the history
-        # does not evict messages in the order in which we printed them.
+        # Ids of the messages already printed, so that rereading the chat history prints nothing twice. An id
+        # must stay here as long as its message stays in the history; the factor 4 is a safety margin for
+        # messages that arrive out of order.
         self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
         self._printing = threading.Lock()
         # This lock blocks history reads until a publish call has returned its message id. Otherwise we could

@@ -20,7 +20,7 @@ BOMS = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-# Python represents each byte that it cannot decode as a lone surrogate (PEP 383).
+# Finds undecodable input: the "surrogateescape" handler turns each invalid byte into a surrogate (PEP 383).
 UNDECODED = re.compile("[\ud800-\udfff]")
 CP_UTF8 = 65001
 MAX_LINE_CHARS = 1 << 20  # No message can be this long, so we need not buffer more of an input line.
@@ -52,7 +52,10 @@ def legacy_encoding() -> str | None:
 
 
 def decode_text(text: str, label: str) -> str:
-    """Return ``text`` unchanged if it was valid UTF-8; otherwise re-decode it in the locale's encoding.
+    """Repair input that was wrongly decoded as UTF-8; return any other input unchanged.
+
+    If ``text`` contains surrogate escapes (PEP 383), we restore the original bytes and decode them in the
+    locale's encoding.
 
     Raises UnusableInput if neither encoding fits or the text is too long. ``label`` names the input in the
     error message.

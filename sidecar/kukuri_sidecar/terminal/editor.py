@@ -20,8 +20,8 @@ CTRL_Z = "\x1a"  # On Windows, a line with only this character ends the input.
 class LineEditor:
     """Reads lines on the main thread while other threads print.
 
-    We avoid prompt_toolkit's ``patch_stdout``, which leaves raw mode while it prints. A key pressed at that
-    moment would be echoed twice, and a Ctrl-D would be lost.
+    We avoid prompt_toolkit's ``patch_stdout``, which turns raw mode off while it prints. A key pressed at
+    that moment would be echoed twice, and a Ctrl-D would be lost.
     """
 
     def __init__(self) -> None:

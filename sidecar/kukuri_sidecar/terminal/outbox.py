@@ -30,7 +30,8 @@ class ChatOutbox:
         self._warn = warn
         self._changed = threading.Condition()
         self._sent: set[str] = set()
-        # Delivery results by message id, until they are reported. A result can arrive before ``on_sent``.
+        # Delivery results by message id. We buffer them because a result can arrive before the publish call
+        # has returned the message's id.
         self._states: dict[str, str] = {}
         self._has_met = False
         self._is_ending = False

@@ -77,8 +77,8 @@ class HostPort(NamedTuple):
         """Parse ``name:5``, ``1.2.3.4:5`` or ``[::1]:5``. Raises DecodeError for anything else.
 
         IP literals become canonical. Names must be ASCII (international names in their ``xn--`` form). A name
-        that ends in a number is refused, because resolvers read ``1.2.3`` or ``0x7f.1`` as an address (WHATWG
-        URL standard, "ends in a number").
+        whose last label is a number is refused, because resolvers read ``1.2.3`` or ``0x7f.1`` as an address
+        (WHATWG URL standard, "ends in a number").
         """
         host, port = split_host_port(text)
         labels = host.removesuffix(".").split(".")
@@ -146,9 +146,9 @@ def is_mapped(host: str) -> bool:
 def is_relay_url(text: str) -> bool:
     """Say whether ``text`` can be a relay URL: http or https, printable ASCII, at most 512 characters.
 
-    iroh accepts any URL as a relay URL, even ``data:x`` (tested with its 1.2.0 wheel), so callers use this
-    check to drop URLs that cannot lead to a relay. It is not a full validation: a URL that passes may still
-    be impossible to dial.
+    iroh accepts any URL as a relay URL, even ``data:x`` (tested with its Python bindings, version 1.2.0), so
+    callers use this check to drop URLs that cannot lead to a relay. It is not a full validation: a URL that
+    passes may still be impossible to dial.
     """
     return len(text) <= MAX_RELAY_URL_CHARS and _RELAY_URL.fullmatch(text) is not None
 

@@ -4,9 +4,11 @@
     01         version
     n          flags, little-endian, in all remaining bytes
 
-We send the flags as trailing bytes, which iroh-gossip 0.101 ignores (tested with real nodes). To inform
-distant peers, we append the flags to our gossiped addresses, which every node forwards unchanged. To inform a
-new neighbor, we append them to a no-op message: an IHave without entries.
+iroh-gossip 0.101 ignores extra bytes at the end of a message or an address list (tested with real nodes). We
+append the flags in two places:
+
+- To our gossiped address list. Every node forwards it unchanged, so distant peers learn the flags.
+- To an empty IHave message, which we send to each new neighbor.
 """
 
 from __future__ import annotations
@@ -26,9 +28,9 @@ class Capability(IntFlag):
 
     ENVELOPES = 1  # the peer verifies signed message envelopes (version 1)
     CONTROL = 2  # The peer understands our extension messages, which we append to an empty IHave message.
-    # This flag covers two separate behaviours:
-    # 1. The peer accepts duplicates of a small gossip message without sending Plumtree's Prune.
-    # 2. Under light traffic, the peer may delay its QUIC ACKs by up to 200 ms instead of the usual 25 ms.
+    # The peer accepts duplicates of a small gossip message without sending Plumtree's Prune.
+    # The same bit also enables a second feature, late ACKs: if both peers set it, both delay their QUIC ACKs
+    # by up to 200 ms under light traffic, instead of the usual 25 ms.
     COPIES = 4
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8

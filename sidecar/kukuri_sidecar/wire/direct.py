@@ -12,8 +12,8 @@ from kukuri_sidecar.errors import DecodeError
 # The greeting frame asks whether a peer supports direct messages. It parses as an empty IHave message, so
 # plain iroh-gossip nodes ignore it.
 _GREETING_KIND = b"\x01\x03\x00"
-# To reject an oversized direct message, we need the message number in its header. ``FrameReader`` keeps the
-# header of an oversized frame only if the type tag is ``Gossip``, so direct messages reuse that tag.
+# Direct messages reuse the type tag of ``Gossip``, because ``FrameReader`` keeps the header of an oversized
+# Gossip frame. That header lets us tell the sender which message was too large.
 _MESSAGE_KIND = b"\x01\x00"
 _WELCOME_KIND, _RECEIPT_KIND = b"\x02", b"\x03"
 _GREETING = struct.Struct(">3sQ")
@@ -46,8 +46,8 @@ class DirectGreeting(NamedTuple):
 class DirectWelcome(NamedTuple):
     """Confirms support for direct messages, in reply to the ``DirectGreeting`` with the same ``number``.
 
-    ``epoch`` is a random id of the responder's duplicate detection table. If it changes, the table was lost,
-    and a retransmitted message could be delivered twice.
+    ``epoch`` is a random id of the responder's duplicate detection table. A new epoch means that the
+    responder lost the table, so a retransmitted message could be delivered twice.
     """
 
     number: int

@@ -133,7 +133,7 @@ def write_name(out: bytearray, name: str, written: dict[str, int]) -> None:
 class Reader:
     """Reads a message from front to back. All methods raise DecodeError("dns").
 
-    The size of names and texts after decompression is limited for the whole message.
+    After decompression, all names and TXT strings of a message may total at most ``MAX_EXPANDED_BYTES``.
     """
 
     def __init__(self, data: bytes) -> None:

@@ -87,7 +87,8 @@ def decode_question(data: bytes) -> Question:
     at = HEADER.size
     while length := data[at]:
         if length > MAX_LABEL_BYTES:
-            # Reject compression pointers: they would be wrong once the question is copied into the answer.
+            # Reject compression pointers. Here they could point only into the header, and our response
+            # repeats the question under a different header.
             raise DecodeError("dns", at, "a question has no pointers")
         at += 1 + length
     type_, class_ = _QUESTION_TAIL.unpack(reader.take(_QUESTION_TAIL.size))
@@ -95,7 +96,8 @@ def decode_question(data: bytes) -> Question:
     if class_ not in (CLASS_IN, ANY):
         raise DecodeError("dns", reader.at, "not of class IN")
     max_bytes, has_edns = PLAIN_BYTES, False
-    # Find the EDNS OPT record. Check two additional records, because the query may also carry a signature.
+    # Find the EDNS OPT record in the additional section. Read up to two records, because the section may also
+    # hold a signature record, such as TSIG.
     for _ in range(min(additional, 2)):
         reader.name()
         record_type, size, _, data_bytes = RECORD.unpack(reader.take(RECORD.size))

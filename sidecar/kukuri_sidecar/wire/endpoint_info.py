@@ -1,8 +1,10 @@
 """Codec for the DNS TXT records in which an iroh endpoint publishes its addresses.
 
-The records are named ``_iroh.<z-base-32 key>`` and have a TTL of 30 s. Each record holds one ``key=value``
-pair, where the key is ``relay``, ``addr`` or ``user-data``. pkarr packets use that name as it is, and DNS
-appends an origin domain. Source: iroh 1.0.3 iroh-dns/src/attrs.rs, endpoint_info.rs.
+In a pkarr packet, the records are named ``_iroh.<endpoint id in z-base-32>``. In DNS, an origin domain
+follows that name. Each record has a TTL of 30 s and holds one attribute: ``relay=...``, ``addr=...`` or
+``user-data=...``.
+
+Source: iroh 1.0.3 iroh-dns/src/attrs.rs, endpoint_info.rs.
 """
 
 from __future__ import annotations
@@ -66,7 +68,8 @@ def sign_endpoint_data(
         dns = encode_answer([TxtRecord(name, ttl_s, (text,)) for text in texts])
         if len(dns) <= MAX_OWN_DNS_BYTES:
             return sign_packet(secret, dns, timestamp_us)
-        # This never pops from an empty list: without addresses and relays, the message has at most 338 bytes.
+        # This never pops from an empty list: a message without addresses and relays always fits. It takes at
+        # most 338 of the 500 bytes allowed.
         (addresses or relays).pop()
 
 

@@ -35,7 +35,8 @@ FLAG_FOREIGN_AUTHOR = 0x04
 _MAGIC = b"\xf5SG1"
 _CONTEXT = b"iroh-sidecar/gossip-envelope/1\x00"
 _KNOWN_FLAGS = FLAG_SEALED | FLAG_FRAGMENT | FLAG_FOREIGN_AUTHOR
-_HEADER = struct.Struct(">4sB32sHIII")  # the 48-bit timestamp is packed as a u16 (H) and a u32 (I)
+# Fields: magic, flags, author, timestamp (high 16 bits), timestamp (low 32 bits), session, sequence number.
+_HEADER = struct.Struct(">4sB32sHIII")
 
 
 class Envelope(NamedTuple):

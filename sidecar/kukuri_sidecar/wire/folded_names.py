@@ -1,7 +1,7 @@
 """Normalises a topic name, so that different spellings yield the same topic id (see docs/input.md).
 
-Never change these rules: that would change the ids of all topics that use the ``folded`` derivation. Add a
-new derivation instead.
+Never change these rules: the topic id is a hash of the normalised name, so existing topics would get new ids.
+Offer different rules as a separate option instead.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ _VARIANTS = {
     "\N{LATIN SMALL LETTER T WITH CEDILLA}": "\u021b",
 }
 _REPLACEMENTS = {ord(variant): sign for sign, variants in _VARIANTS.items() for variant in variants}
-# We normalise a fixed set of characters, so that all Python versions give the same result. The set is Unicode
-# 3.2 plus these common later additions: capital sharp s, the Reiwa era sign and the Georgian capitals.
+# Python versions ship different Unicode tables. To get the same result everywhere, we normalise only the
+# characters of Unicode 3.2 and these later additions: capital sharp s, the Reiwa era sign, Georgian capitals.
 _NEWER = re.compile("[\u1e9e\u32ff\u1c90-\u1cba]")
 
 

@@ -1,7 +1,7 @@
 """Messages of ``/iroh-gossip/1`` and their frames on a unidirectional QUIC stream.
 
 A *body* is one message in postcard encoding; a *frame* is the length of the body as u32 big-endian, then the
-body. The first frame of a stream holds the 32-byte topic id, every other frame a message of that topic.
+body. The first frame of a stream holds the 32-byte topic id. Each later frame holds a message of that topic.
 Source: iroh-gossip v0.101.0 src/proto/{topic,hyparview,plumtree}.rs, src/net/util.rs.
 
 Messages are tuples for speed, so ``==`` ignores the class: ``IHave(()) == ShuffleReply(())``. Match on the
@@ -36,8 +36,8 @@ MAX_ROUND = 0xFFFF
 
 LENGTH_BYTES = 4
 TREE_BYTES = 8
-# We extend Plumtree with one broadcast tree per publisher. To select a tree, a Gossip message ends with these
-# magic bytes and the tree's id.
+# We extend Plumtree with one broadcast tree per publisher. The sender selects a tree by appending these magic
+# bytes and the tree's id to a Gossip message.
 _TREE_MAGIC = b"\xe1ST"
 TREE_TRAILER_BYTES = len(_TREE_MAGIC) + TREE_BYTES
 # Fixed overhead of a Gossip message: type tags (2 bytes), message id, scope (1 byte) and hop count (1 byte).
@@ -108,13 +108,13 @@ class Disconnect(NamedTuple):
 
 
 class Gossip(NamedTuple):
-    """A broadcast payload and its message id, which is not yet verified.
+    """A broadcast payload and its message id. Decoding does not check that the id matches the payload.
 
     ``round`` is the hop count, or None for a message to direct neighbors only.
 
-    ``tree`` is our optional extension, which Rust nodes neither read nor forward. A publisher floods one
-    message, and the links that deliver it first form a broadcast tree. Later messages follow that tree by
-    setting ``tree`` to the first 8 bytes of the flooded message's id.
+    ``tree`` is our optional extension, which Rust nodes neither read nor forward. It selects a broadcast
+    tree. A publisher builds a tree by flooding one message: each node keeps the link on which that message
+    arrived first. The tree's id is the first 8 bytes of that message's id.
     """
 
     id: MessageId
@@ -186,8 +186,8 @@ def decode_with_trailer(body: bytes) -> tuple[GossipMessage, bytes]:
 def max_content_bytes(max_message_bytes: int) -> int:
     """Return the largest Gossip content size that fits a frame, such as 4057 for a limit of 4096.
 
-    This assumes a hop count below 128. A higher count needs a longer varint, and ``frame`` refuses the
-    message if it then exceeds the limit.
+    This assumes a hop count below 128. A higher count needs a longer varint, which can push the message over
+    the limit.
     """
     room = max_message_bytes - 1 - _GOSSIP_FIXED_BYTES
     size = room
@@ -197,15 +197,18 @@ def max_content_bytes(max_message_bytes: int) -> int:
 
 
 def max_ihave_items(max_message_bytes: int) -> int:
-    """Return how many IHave entries fit a frame: 116 in 4096 bytes (iroh-gossip src/proto/state.rs:49-56)."""
+    """Return how many IHave entries fit a frame, for example 116 if the limit is 4096 bytes.
+
+    The formula is from iroh-gossip (src/proto/state.rs:49-56).
+    """
     return (max_message_bytes - ID_BYTES - 1 - 3) // _MAX_IHAVE_BYTES
 
 
 def frame(body: bytes, max_bytes: int) -> bytes:
     """Prefix ``body`` with its length. Raises DecodeError("frame") when ``len(body) >= max_bytes``.
 
-    A body of exactly ``max_bytes`` is refused too. An iroh-gossip node would accept it, fail to forward it,
-    and then stop sending to its neighbors.
+    The limit is exclusive because an iroh-gossip node would accept a body of exactly ``max_bytes``, fail to
+    forward it, and then stop sending to its neighbors.
     """
     if len(body) >= max_bytes:
         raise DecodeError("frame", max_bytes, f"a body of {len(body)} bytes is beyond the limit of senders")
@@ -319,7 +322,7 @@ class FrameReader:
         return bodies
 
     def _update_limit(self) -> None:
-        """Re-read the frame size limit, because joining the stream's topic may have changed the limit."""
+        """Refresh the frame size limit. Each topic gets its own limit when our node joins it."""
         if self._limit_of is not None and self.topic_id is not None:
             self._max_bytes = self._limit_of(self.topic_id)
 

@@ -1,6 +1,7 @@
 """Codec for "hello" messages, which ask a connected peer for its wall-clock time and instance id.
 
-The instance id is a random number that a node chooses at start-up.
+The instance id is a random number that a node chooses at start-up. If two connections to one endpoint id
+report different instance ids, two processes are using the same key. Byte 5 warns the peer of this.
 
     offset  size
          0     4  magic e1 53 48, version 01
@@ -26,19 +27,20 @@ _ANSWER = struct.Struct(">4sBBQq")
 
 
 class CopyStatus(IntEnum):
-    """Warns the receiver if another process appears to be using the receiver's endpoint id."""
+    """Whether the sender of a hello message has seen two processes using the receiver's endpoint id."""
 
     NONE = 0
-    # The sender has several connections to that endpoint id, and is still checking whether they lead to
-    # different processes.
+    # The sender has several connections to the receiver's endpoint id, and is still checking whether they
+    # lead to different processes.
     CHECKING = 1
     SEEN = 2
 
 
 class HelloRequest(NamedTuple):
-    """Asks for the peer's wall-clock time and for the random id that the peer chose at start-up.
+    """Asks for the peer's wall-clock time and its instance id, which identifies the peer's process.
 
-    ``number`` (0-255) is a request id, which the answer echoes.
+    ``number`` (0-255) is a request id, which the answer echoes. The field ``copy`` warns the peer if a second
+    process is using its endpoint id.
     """
 
     number: int
@@ -46,7 +48,7 @@ class HelloRequest(NamedTuple):
 
 
 class HelloAnswer(NamedTuple):
-    """Answers a ``HelloRequest`` with the responder's wall-clock time and instance id, both unverified.
+    """Answers a ``HelloRequest`` with the responder's self-reported wall-clock time and instance id.
 
     ``instance`` is chosen at random on start-up, so it distinguishes processes that share an endpoint id.
     """

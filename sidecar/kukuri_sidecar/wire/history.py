@@ -1,4 +1,4 @@
-"""Codec for requests for a topic's past messages, and for the paginated responses (see docs/history.md)."""
+"""Codec for the history protocol, which fetches a topic's past messages in pages (see docs/history.md)."""
 
 from __future__ import annotations
 
@@ -24,14 +24,18 @@ _PAGE = struct.Struct(">c32sI?")
 _SESSION_AND_SEQ = struct.Struct(">II")
 
 SeqRange = tuple[bytes, int, int]
-"""An inclusive range of one author's sequence numbers: (author id + session id, first, last)."""
+"""An inclusive range of one author's sequence numbers: (source, first, last).
+
+``source`` is the author's id followed by a session id, which changes whenever the author restarts.
+"""
 
 
 class HistoryRequest(NamedTuple):
     """Asks a peer for a topic's past messages.
 
-    ``after`` is a cursor: only messages with a greater sort key match. ``until_ms`` is the end of the time
-    range. ``held`` lists the messages that the requester already has.
+    Messages are ordered by a key that begins with their timestamp (see ``position_of``). The request covers
+    messages from the key ``after`` (exclusive) to the timestamp ``until_ms`` (inclusive). ``held`` lists the
+    messages that the requester already has.
     """
 
     topic_id: TopicId

@@ -1,7 +1,7 @@
 """Messages in which two connected peers exchange addresses for hole punching.
 
-    e1 53 57   magic
-    01         version
+    magic      e1 53 57
+    version    01
     number     request id (varint), echoed in the answer
     answer     00 in a request, 01 in an answer
     seen       optional: the receiver's address as the sender observes it on a direct connection

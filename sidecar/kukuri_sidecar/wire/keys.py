@@ -1,6 +1,7 @@
 """Ed25519 keys and signatures (RFC 8032). No other module imports PyNaCl.
 
-Time per call on a 2-core VM, without hashing the message: sign 20 us, verify 55 us, point check 44 us.
+On a 2-core VM, signing a short message takes 20 microseconds, verifying it takes 55, and validating a public
+key takes 44.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 SEED_BYTES = 32
 SIGNATURE_BYTES = 64
-# Size of the cache that records whether an endpoint id is a valid public key (0.7 MB). By default a node can
-# join 64 topics, and their HyParView passive views fill about half of the cache.
+# How many endpoint ids the validation cache holds; a full cache takes 0.7 MB. A node in 64 topics (the
+# default limit) has about half as many ids in its HyParView passive views.
 MAX_CHECKED_IDS = 4_096
 
 
@@ -73,13 +74,15 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
 
 
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:
-    """Return whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 us.
+    """Return whether the id is a usable Ed25519 public key. Results are cached; a miss takes 44 microseconds.
 
-    We reject low-order and non-canonical points. iroh rejects them in handshakes, but accepts and forwards
-    them in gossip messages. An invalid id can thus come from an honest peer, so callers should skip the id
-    and keep the rest of the message.
+    There are two kinds of invalid id:
 
-    Never forward an invalid id. An iroh peer stops reading the stream if an id is not a curve point.
+    - Low-order and non-canonical points. iroh rejects them in handshakes but forwards them in gossip, so they
+      can come from an honest peer.
+    - Bytes that are not a curve point at all. An iroh peer that receives them stops reading the stream.
+
+    Callers should skip an invalid id, keep the rest of the message, and never forward the id.
     """
     return _is_valid_point(endpoint_id)
 

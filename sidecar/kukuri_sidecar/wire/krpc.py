@@ -15,13 +15,13 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId, EndpointId, Target
 from kukuri_sidecar.wire.mutable_item import MutableItem
 
-# Our client version. It must have 4 bytes, or the Rust crate mainline drops the message.
+# Our client version. It must have 4 bytes, or the Rust DHT library ``mainline`` drops the message.
 VERSION = b"KS\x00\x01"
 # Length of our transaction ids. Since version 6, the Rust DHT library ``mainline`` drops queries whose id has
 # any other length.
 TID_BYTES = 4
 MAX_TID_BYTES = 64  # limit on a received transaction id, which our response has to echo
-MAX_TOKEN_BYTES = 64  # limit on a write token; bittorrent-dht uses 20 bytes, libtorrent and mainline 4
+MAX_TOKEN_BYTES = 64  # limit on a write token; other DHT implementations use 4 or 20 bytes
 
 
 class ErrorCode(IntEnum):
@@ -85,13 +85,14 @@ class AnnouncePeerQuery(NamedTuple):
 
 
 class Get(NamedTuple):
-    """Asks for the BEP 44 item at ``target``. The value is returned only if the item's seq exceeds ``seq``.
+    """Asks for the BEP 44 item at ``target``. With ``seq``, only a newer version of the item is returned.
 
     Without ``seq``, the Rust DHT library ``mainline`` looks only for immutable items. So we send 0 when we
-    look up a mutable item whose seq we do not know.
+    look up a mutable item for which we know no sequence number.
 
-    ``token`` is our extension, which other implementations ignore. A node may withhold the value until it has
-    validated our address. We then repeat the query with the token from that node's response.
+    A node may withhold the value until it has validated our address. We then repeat the query with the
+    ``token`` from that node's response. A token in a get query is our extension, which other implementations
+    ignore.
     """
 
     target: Target

@@ -8,8 +8,9 @@ is its endpoint id in base32:
     TXT      <id>._irohv1._udp.local   relay=<url>, user-data=<text>
     A, AAAA  <id>-<port>.local         IP address (in the additional section)
 
-Old releases of the crate send every record with TTL 0. We therefore treat a response as a goodbye only if its
-PTR record has TTL 0 and it lists no addresses. Rust nodes ignore goodbyes.
+In mDNS, TTL 0 marks a goodbye: the node is leaving. But old releases of the crate send every record with TTL
+0, so we treat a response as a goodbye only if its PTR record has TTL 0 and it lists no addresses. Rust nodes
+ignore goodbyes.
 
 We add two extensions, which Rust nodes also ignore:
 
@@ -20,8 +21,8 @@ We add two extensions, which Rust nodes also ignore:
        hash = BLAKE3("kukuri-sidecar/local/tag/1" + 0x00 + topic_id + secret_hash + endpoint_id)[:3]
 
 2. A node normally stays silent once enough other nodes have answered a query. A query can name nodes that
-   must answer anyway. It then carries an additional TXT record, whose attribute ``w`` holds a 3-byte salt and
-   one hash per node.
+   must answer anyway. Such a query carries an additional TXT record, whose attribute ``w`` holds a 3-byte
+   salt and one hash per node.
 
        hash = BLAKE3("kukuri-sidecar/local/wanted/1" + 0x00 + salt + endpoint_id)[:3]
 
@@ -120,10 +121,10 @@ def topic_tag(topic_id: TopicId, secret: bytes | None, endpoint_id: EndpointId) 
 
 
 def encode_question(wanted: Iterable[EndpointId] = (), salt: bytes = bytes(TAG_BYTES)) -> bytes:
-    """Encode an mDNS query for all iroh nodes.
+    """Encode an mDNS query that discovers iroh nodes on the local network.
 
-    A node normally suppresses its answer once enough other nodes have answered. The query asks the nodes in
-    ``wanted`` (at most ``MAX_WANTED``) to answer anyway.
+    Not every node answers: a node stays silent once enough others have answered. ``wanted`` names up to
+    ``MAX_WANTED`` nodes that should always answer.
 
     The query carries salted hashes of their ids, so observers cannot see whether two queries ask for the same
     node. ``salt`` must be 3 random bytes.
@@ -146,7 +147,8 @@ def is_question(data: bytes) -> bool:
 def encode_record(record: LocalRecord) -> bytes:
     """Encode the mDNS response that announces ``record``.
 
-    One datagram has room for up to 16 addresses and 120 topic hashes.
+    The response lists the node's addresses and a hash of each topic that it has joined. One datagram has room
+    for 16 addresses and 120 hashes.
     """
     message = _Message()
     label = encode_base32(record.endpoint_id)

@@ -36,14 +36,14 @@ class MutableItem(NamedTuple):
         return mutable_target(self.public_key, self.salt)
 
     def is_genuine(self) -> bool:
-        """Say whether the signature is valid. Takes 55 us."""
+        """Say whether the signature is valid. Takes 55 microseconds."""
         return verify(self.public_key, signable(self.seq, self.value, self.salt), self.signature)
 
     def is_newer_than(self, other: MutableItem) -> bool:
-        """Say whether this item replaces ``other``: the higher seq wins, then the larger value bytes.
+        """Say whether this item replaces ``other``. Both must have valid signatures and the same target.
 
-        Both items must be genuine and have the same target. iroh breaks ties in the same way (iroh-dns
-        src/pkarr.rs ``more_recent_than``), so all readers choose the same item.
+        The higher seq wins. On a tie, the lexicographically greater value wins, so all readers choose the
+        same item. iroh has a similar rule (iroh-dns src/pkarr.rs ``more_recent_than``).
         """
         return (self.seq, self.value) > (other.seq, other.value)
 

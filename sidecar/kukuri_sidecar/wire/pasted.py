@@ -1,7 +1,7 @@
 """Removes what chat programs, QR codes and input methods add to a ticket, an id or an address.
 
 The caller must still parse the result. Input that was already valid parses to the same value after cleaning.
-Never clean data from the network.
+Use this module only for text that a user typed or pasted, never for data received from peers.
 """
 
 from __future__ import annotations
@@ -10,9 +10,10 @@ import re
 
 from kukuri_sidecar.common_types import MAX_PEER_TEXT_CHARS
 
-# The body of a regex character class for invisible characters: Unicode's Default_Ignorable_Code_Point up to
-# U+FFFF, and the supplementary variation selectors. Never change this set: ``fold_name`` strips it from topic
-# names before hashing, so topic ids would change.
+# Invisible characters, for use inside a regex's [...]: Unicode's Default_Ignorable_Code_Point up to U+FFFF,
+# and the supplementary variation selectors.
+# Never change this list. Topic ids depend on it, because ``fold_name`` removes these characters from topic
+# names before they are hashed.
 INVISIBLE = (
     "\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f"
     "\u3164\ufe00-\ufe0f\ufeff\uffa0\ufff0-\ufff8\U000e0100-\U000e01ef"
@@ -57,8 +58,8 @@ def clean_peer(text: str) -> str:
     if len(text) > MAX_PEER_TEXT_CHARS:
         return text
     text = clean_address(text)
-    # The user may have pasted a whole command line, so keep only what follows "--peer". Skip this step for a
-    # plain address such as "<id>@my--peer.example:4433".
+    # The user may have pasted a whole command line, so keep only what follows "--peer". Text that starts with
+    # "<id>@" is not a command line, even if its host name contains "--peer".
     if not re.match("[0-9A-Za-z]{52,64}@", text):
         text = re.split(_PEER_OPTION, text, maxsplit=1)[-1]
     id_text, at, address = text.partition("@")

@@ -21,8 +21,8 @@ from kukuri_sidecar.wire.postcard import (
     read_varint,
 )
 
-# These limits keep a Shuffle message with the data of 8 peers below 4,096 bytes. An iroh-gossip node that
-# tries to send a larger message stops sending to its neighbors altogether.
+# Other nodes forward our addresses in Shuffle messages, which describe up to 8 peers. These limits keep a
+# Shuffle below 4,096 bytes. An iroh-gossip node that tries to send a larger one stops sending altogether.
 MAX_OWN_ADDRESSES = 8
 MAX_OWN_BYTES = 256
 MAX_EXTENSION_BYTES = 32

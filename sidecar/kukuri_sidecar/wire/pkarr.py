@@ -61,7 +61,7 @@ class SignedPacket(NamedTuple):
     def is_newer_than(self, other: SignedPacket) -> bool:
         """Say whether this packet replaces ``other``, which has the same key.
 
-        As in iroh, the later timestamp wins, then the larger DNS bytes.
+        As in iroh, the later timestamp wins. On a tie, the lexicographically greater ``dns`` wins.
         """
         return (self.timestamp_us, self.dns) > (other.timestamp_us, other.dns)
 
@@ -69,7 +69,8 @@ class SignedPacket(NamedTuple):
 def sign_packet(secret: SecretKey, dns: bytes, timestamp_us: int) -> SignedPacket:
     """Sign the DNS message ``dns``. Never use the same timestamp twice with one key.
 
-    Raises LocalProtocolError above ``MAX_DNS_BYTES``, or for a timestamp that is not a valid BEP 44 seq.
+    Raises LocalProtocolError if ``dns`` is longer than ``MAX_DNS_BYTES``, or if the timestamp is not a valid
+    BEP 44 seq.
     """
     item = sign_item(secret, _value(dns), timestamp_us)
     return SignedPacket(secret.endpoint_id, item.signature, timestamp_us, dns)

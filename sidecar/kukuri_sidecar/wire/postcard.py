@@ -68,7 +68,7 @@ def read_exact(buffer: bytes, offset: int, size: int) -> tuple[bytes, int]:
 
 
 def read_tag(buffer: bytes, offset: int, count: int) -> tuple[int, int]:
-    """Read the one-byte tag of an enum, option or bool that has ``count`` variants (at most 128)."""
+    """Read the one-byte tag of an enum, option or bool. ``count`` is the number of variants, at most 128."""
     if offset >= len(buffer):
         raise DecodeError("postcard", len(buffer), "ends before a discriminant")
     tag = buffer[offset]
@@ -84,7 +84,7 @@ def read_bool(buffer: bytes, offset: int) -> tuple[bool, int]:
 
 
 def encode_bytes(data: bytes) -> bytes:
-    """Prefix ``data`` with its length as a varint. UTF-8 strings are encoded the same way."""
+    """Prefix ``data`` with its length as a varint. To encode a string, pass its UTF-8 bytes."""
     return encode_varint(len(data)) + data
 
 

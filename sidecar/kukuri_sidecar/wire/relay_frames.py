@@ -122,7 +122,7 @@ class RelayHealth:
 
 @dataclass(frozen=True, slots=True)
 class Restarting:
-    """The relay restarts. Reconnect after ``reconnect_in_ms`` and keep trying for ``try_for_ms``."""
+    """The relay is about to restart. Reconnect after ``reconnect_in_ms``; keep trying for ``try_for_ms``."""
 
     reconnect_in_ms: int
     try_for_ms: int

@@ -2,8 +2,8 @@
 
     SHA-1( "kukuri-sidecar/rendezvous/announce/1" 00 | topic id[32] | proof[32] | epoch u64 BE )
 
-``proof`` is SHA-512(secret)[:32], or 32 zero bytes if the topic has no secret. An epoch lasts six hours. The
-infohash changes with each epoch, so outsiders can neither identify nor track the topic. This is our own
+``proof`` is SHA-512(secret)[:32], or 32 zero bytes if the topic has no secret. Hashing hides the topic id
+from outsiders. The epoch changes every six hours, so they cannot track one infohash for long. This is our own
 format, used by the rendezvous scheme ``announce``.
 """
 
@@ -16,7 +16,7 @@ from kukuri_sidecar.wire.ids import Target, TopicId
 # A topic's infohash changes at this interval. That is well above the 30 minutes for which DHT nodes store
 # peers, yet short enough to hinder tracking.
 EPOCH_S = 6 * 3600
-# Within this time of an epoch boundary, the infohashes of both epochs are used, to tolerate clock skew.
+# To tolerate clock skew, we use the infohashes of both epochs for this long before and after an epoch change.
 EPOCH_OVERLAP_S = 3600.0
 _CONTEXT = b"kukuri-sidecar/rendezvous/announce/1\x00"
 

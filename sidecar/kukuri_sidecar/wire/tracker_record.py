@@ -70,8 +70,8 @@ class Slot:
 class TrackerRecord(NamedTuple):
     """A DHT record that advertises a topic member.
 
-    We have verified that the publisher signed the whole record. The publisher may still be lying about the
-    peers and message hashes.
+    The publisher lists some of its neighbors and the hashes of recent messages. We have verified its
+    signature, but cannot tell whether these lists are true.
     """
 
     publisher: EndpointId
@@ -113,8 +113,11 @@ def sign_record(
 def parse_record(slot: Slot, data: bytes) -> TrackerRecord:
     """Parse a decrypted DHT record and verify its signature. Invalid peer ids are skipped.
 
-    Other applications may use a shorter body format, for which we return only the publisher. Raises
-    DecodeError if the signature is invalid, or if the record's topic or timestamp does not match ``slot``.
+    Records written by other software may lack the lists of peers and message hashes. We then return only the
+    publisher.
+
+    Raises DecodeError if the signature is invalid, or if the record's topic or timestamp does not match
+    ``slot``.
     """
     if len(data) < _HEAD.size + SIGNATURE_BYTES:
         raise _bad(len(data), "too short")

@@ -31,7 +31,7 @@ _ENTITIES = {"amp": "&", "lt": "<", "gt": ">", "quot": '"', "apos": "'"}
 
 @dataclass(frozen=True, slots=True)
 class UpnpService:
-    """A service of a router that can map UDP ports."""
+    """A router's UPnP port mapping service."""
 
     type: str
     url: str

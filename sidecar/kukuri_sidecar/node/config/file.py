@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 CONFIG_FILE = "config.json"
-# Size limit of a configuration file, the same as for our other files. A valid one needs about 300 KB at most.
+# A valid configuration file needs at most about 300 KB, but we use the same size limit for all our files.
 MAX_CONFIG_BYTES = 8 << 20
 
 

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 DHT_SHARE = 0.1  # Responses to other nodes' DHT queries may use this fraction of the upload limit.
 # Size of a QUIC stream's send buffer: enough for a peer's full gossip queue plus two maximum-size messages.
 MAX_STREAM_BACKLOG_BYTES = 3 << 20
-# A peer may open two unidirectional streams per allowed topic, or this many in total, whichever is more.
+# A peer may open max(MIN_STREAMS, 2 * limits.topics) unidirectional streams.
 MIN_STREAMS = 128
 
 
@@ -55,7 +55,7 @@ def dht_config(config: Config) -> DhtCoreConfig:
 
 
 def uses_dht(config: Config) -> bool:
-    """Return whether to use the DHT. Relay-only mode must not, as DHT traffic reveals our IP address."""
+    """Return whether to use the DHT. It is off in relay-only mode, which must hide our IP address."""
     return config.enable_dht and config.relay.mode != "only"
 
 

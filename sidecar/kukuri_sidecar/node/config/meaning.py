@@ -11,7 +11,8 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr, is_relay_url
 from kukuri_sidecar.wire.pasted import clean_address
 from kukuri_sidecar.wire.ticket import parse_peer
 
-# A DNS name has at most 253 characters, and "_iroh.<key>." must fit in front of the origin domain.
+# Maximum length of the domain in "_iroh.<key>.<domain>". The prefix takes 59 characters, so the full name
+# stays safely below the DNS limit of 253.
 MAX_ORIGIN_CHARS = 180
 # The relay token is sent in an HTTP header, so it must be printable ASCII.
 _TOKEN = re.compile(r"[!-~]{0,4096}", re.ASCII)

@@ -80,7 +80,7 @@ def _uses_public_pkarr(config: Config) -> bool:
 
 def _uses_public_origin(config: Config) -> bool:
     is_listed = any(f"{origin.lower().rstrip('.')}." in DnsConfig().origins for origin in config.dns.origins)
-    # If the user has set ``dns.servers``, we query only those servers, not the public defaults.
+    # With ``dns.servers`` set, we contact only the user's servers, even to look up a public domain.
     return is_listed and config.enable_dns and not config.dns.servers
 
 

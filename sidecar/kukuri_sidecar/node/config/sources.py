@@ -32,7 +32,7 @@ class ConfigSource(Struct):
     locations: dict[str, str] = {}
     # Warnings about unknown keys that do not look like typos.
     ignored: list[str] = []
-    # Maps the warning about each misspelt key to a sentence on the outcome, such as "It is ignored."
+    # Warnings about typos. Each warning maps to a sentence that says what we did, such as "It is ignored."
     misspelt: dict[str, str] = {}
 
     @property
@@ -43,8 +43,8 @@ class ConfigSource(Struct):
     def add_misspelt(self, message: str, field: str, value: object, *, is_negated: bool) -> None:
         """Add a warning that the user has misspelt a configuration key; ``field`` is the correct key.
 
-        A typo must not expose the node. So if ``value`` disables a feature or restricts network access, we
-        set ``field`` as the user intended, unless it is already set.
+        If the user meant to disable a feature or restrict network access, we apply the setting despite the
+        typo, to protect their privacy. A correctly spelt key takes precedence.
         """
         from kukuri_sidecar.node.config.unknown_keys import restriction
 
@@ -54,7 +54,7 @@ class ConfigSource(Struct):
         if change and has_valid_group and field not in self.locations:
             put(self.values, field, change[field])
             self.locations[field] = message
-            # Never show the user's own value, which may contain a password.
+            # Never print ``value``, which may contain a password. A substitute that we chose is safe.
             used = "its value" if change[field] == value else msgspec.json.encode(change[field]).decode()
             self.misspelt[message] = f"To be safe, {field} is set to {used}."
 
@@ -74,7 +74,11 @@ def load(bundle: ConfigFile | None, folder: Path | None) -> dict[str, ConfigSour
 
 
 def merge(sources: Mapping[str, ConfigSource]) -> Effective:
-    """Merge the layers. An InvalidConfig names the file position or the variable that holds the bad value."""
+    """Merge the configuration sources.
+
+    Raises InvalidConfig for a bad value. The message names the file position or the environment variable
+    where the value was set.
+    """
     try:
         return resolve({name: source.values for name, source in sources.items()})
     except InvalidConfig as exc:
@@ -83,8 +87,8 @@ def merge(sources: Mapping[str, ConfigSource]) -> Effective:
             group, _, leaf = field.rpartition(".")
             values = source.values.get(group) if group else source.values
             is_set = isinstance(values, dict) and leaf in values
-            # Find the source of the bad value. A type error's message ends with the source's name. For other
-            # errors, pick the highest-priority source that sets the field.
+            # Blame this configuration source if the error message names it. Otherwise blame the
+            # highest-priority source that sets the field.
             if exc.message.endswith(f"({name})") or (is_set and field in leaves()):
                 if location := source.locations.get(field):
                     message = f"{location}: {exc.message.removesuffix(f' ({name})')}"

@@ -15,8 +15,7 @@ from kukuri_sidecar.node.config.layers import Layer, put, resolve, value_of
 from kukuri_sidecar.node.config.spelling import probable_field
 from kukuri_sidecar.node.config.variables import BOOLEANS
 
-# These configuration fields cause network traffic by default. Key: the field's name. Value: the value that
-# disables the traffic.
+# These configuration fields cause network traffic by default. Each maps to the value that stops its traffic.
 _OFF: dict[str, object] = {
     **dict.fromkeys(("enable_dht", "enable_dns", "enable_pkarr", "enable_local"), False),
     **dict.fromkeys(("net.port_mapping", "dns.public_fallback"), False),
@@ -46,8 +45,8 @@ def restriction(field: str, value: object, *, is_negated: bool) -> Layer:
     """Return the configuration change that the user intended with a misspelt key.
 
     We honour such a key only to protect privacy, so the result is empty unless ``value`` disables a feature
-    or restricts network access. ``field`` is the correct key. ``is_negated`` is True if the user wrote its
-    opposite, such as ``disable_dht`` instead of ``enable_dht``.
+    or restricts network access. ``field`` is the correct key. ``is_negated`` is True if the two keys have
+    opposite meanings, such as ``disable_dht`` and ``enable_dht``.
     """
     default = value_of(Config(), field)
     switch = BOOLEANS.get(str(value).strip().lower())

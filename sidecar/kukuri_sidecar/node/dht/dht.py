@@ -1,6 +1,6 @@
-"""The DHT driver: one Mainline node per address family, on the sockets that QUIC uses too.
+"""Runs one Mainline DHT node per address family. The nodes share their UDP sockets with QUIC.
 
-It runs lookups and streams their results; it knows nothing of topics or address records.
+This module performs lookups and streams the results. Interpreting the results is up to the caller.
 """
 
 from __future__ import annotations
@@ -212,7 +212,7 @@ class Dht:
         )
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return (usage, limit) for each named DHT limit. Usage is the maximum of IPv4 and IPv6."""
+        """Return (usage, limit) for each DHT limit. We report the higher of the IPv4 and IPv6 usage."""
         levels: dict[str, tuple[int, int]] = {}
         for status in self.status().values():
             for name, level in status.fill.items():

@@ -47,7 +47,7 @@ class DhtService(Service):
             self._context.network_changed(NetworkChange.DHT_RESTARTED)
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Refresh the DHT's routing tables and public address on a new network, or when UDP works again."""
+        """If we switched networks or UDP works again, refresh the routing tables and our public address."""
         if change & (NetworkChange.MOVED | NetworkChange.UDP_RETURNED):
             self.dht.network_changed()
 

@@ -9,8 +9,8 @@ import anyio
 
 from kukuri_sidecar.proto.dht.events import ItemFound, LookupFinished, PeersFound, ValueFound
 
-# Maximum number of unread lookup results per queue. A full queue drops its oldest result, because later
-# results carry newer data.
+# Maximum number of unread lookup results per queue. A full queue drops its oldest result, because most
+# lookups report a mutable item again only when they find a newer version.
 MAX_FINDS_WAITING = 256
 
 Find: TypeAlias = ItemFound | ValueFound | PeersFound
@@ -20,8 +20,8 @@ Finding: TypeAlias = Find | LookupFinished
 class Findings:
     """An async iterator that merges the results of a fixed number of DHT lookups.
 
-    Results are queued in arrival order, and a full queue drops its oldest result. Each lookup also produces
-    one LookupFinished marker, which is yielded once the queue is empty. Iteration ends after the last marker.
+    Results are queued in arrival order, and a full queue drops its oldest result. Each lookup ends with a
+    LookupFinished marker, which is yielded after all queued results. Iteration ends after the last marker.
     """
 
     def __init__(self, lookups: int) -> None:

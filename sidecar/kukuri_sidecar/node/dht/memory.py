@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 from kukuri_sidecar.wire.ids import DhtNodeId
 
 DHT_FILE = "dht.json"
-# Saving rarely is enough, because a saved routing table stays useful for hours.
+# The interval can be long, because a saved routing table stays useful for hours.
 SAVE_INTERVAL_S = 600.0
 
 Saved: TypeAlias = Mapping[bool, SavedNode]
@@ -72,9 +72,9 @@ class DhtMemory:
         self._bootstrap = sorted(set(bootstrap))
 
     def nodes(self) -> dict[bool, SavedNode]:
-        """Load the saved DHT nodes for IPv4 (key False) and IPv6 (key True).
+        """Return the saved state of our DHT nodes as ``{is_ipv6: state}``.
 
-        Returns an empty dict if the file is missing or was saved with a different bootstrap list.
+        The dict is empty if the file is missing or was saved with a different bootstrap list.
         """
         file = self._memory.load(DHT_FILE, _DhtFile)
         if file is None or file.bootstrap != self._bootstrap:

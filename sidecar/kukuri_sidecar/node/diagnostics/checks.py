@@ -29,14 +29,15 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-# Tolerated clock skew between us and a server. The limit must be below 90 s, the age at which signed gossip
+# Tolerated clock skew between us and a server. The limit must be below 120 s, the age at which signed gossip
 # messages expire. It must also be well above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
 # Tolerated clock skew. A peer rejects our signed messages if our clock is ahead by more than this.
 MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
-# Blame our network only if this many hosts are silent: unrelated hosts are rarely down at the same time.
+# If this many remote hosts do not answer our probes, we report a problem with the local network. Unrelated
+# hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
-MIN_FREE_BYTES = 10 << 20  # Warn below this much free disk space. A profile can grow to 8 MB.
+MIN_FREE_BYTES = 10 << 20  # Warn below this much free disk space. Our data directory can grow to 8 MB.
 MAX_TOPICS_SHOWN = 8
 HEARD = (Reach.ANSWERED, Reach.ODD, Reach.REFUSED)
 

@@ -1,4 +1,7 @@
-"""The diagnostic text to attach to bug reports. It has no key, secret, payload, address, topic or path."""
+"""Builds the diagnostic text to attach to bug reports.
+
+The text contains no keys, secrets, payloads, addresses, topics or file paths.
+"""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ class DirectMessages(Service):
         }
 
     def observable(self) -> Sequence[str]:
-        """Return a line for the privacy report once direct messages are in use."""
+        """Return text that tells the user what direct messages reveal, or [] if the feature is unused."""
         line = (
             "a direct message is read only by its receiver, who sees the sender's endpoint id; "
             "the sender learns whether the receiving application listens"

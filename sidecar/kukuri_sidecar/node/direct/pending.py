@@ -30,8 +30,8 @@ class PendingMessage:
         self.message_id = message_id
         self.after = after
         self.payload = payload
-        # Each attempt to send this message has a sequence number. This list holds the attempts that the peer
-        # has not answered, any of which may have been delivered.
+        # Sequence numbers of this message's unacknowledged transmissions. If the list is not empty, the peer
+        # may have received the message.
         self.unanswered: list[int] = []
         self.done = anyio.Event()
         self.error: SidecarError | None = None
@@ -54,7 +54,7 @@ class PendingMessage:
             self._end(None)
 
     def fail(self, error: SidecarError) -> None:
-        """Fail the send with ``error``, or with OutcomeUnknown if the peer may have the message."""
+        """Fail the send with ``error``, or with OutcomeUnknown if the message may have been delivered."""
         if self.unanswered:
             reason = error.details["reason"] if isinstance(error, NotDelivered) else error.kind
             self.give_up(str(reason))

@@ -22,18 +22,18 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Before sending direct messages, we send the peer a greeting and repeat it at this interval until the peer
-# replies. A live peer that ignores greetings still ACKs the QUIC packets, unlike a dead peer.
+# Before sending direct messages, we send the peer a greeting. We repeat the greeting at this interval until
+# the peer replies.
 GREET_AGAIN_S = 1.0
-# If a live peer ignores this many handshake requests, we assume that it does not support direct messages. We
-# try several times, because the peer may take up to 1 s to admit our connection.
+# If this many greetings get a QUIC ACK but no reply, we assume that the peer does not support direct
+# messages. One greeting is not enough, because the peer may take up to 1 s to start serving a new connection.
 GREETINGS = 5
-REDIAL_S = 0.5  # Minimum interval between dials, in case the peer closes every connection.
+REDIAL_S = 0.5  # Minimum interval between dials. It prevents a busy loop if the peer keeps disconnecting.
 CONGESTED_S = 0.05  # If the connection is congested or closing, we retry sending after this long.
 
 
 class SenderOwner(Protocol):
-    """The dependencies that all ``DirectSender`` objects share. There is one sender per peer."""
+    """The interface that a ``DirectSender`` needs from its owner. The owner keeps one sender per peer."""
 
     context: NodeContext
     peers: PeerPool
@@ -95,9 +95,10 @@ class DirectSender:
                 return
 
     def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
-        """Resume sending after a connection opens or closes, and redial the peer if necessary.
+        """React to a connection opening or closing.
 
-        The pending messages fail instead if the peer refused us or our application disconnected the peer.
+        If the peer refused us or the application asked to disconnect, fail all pending messages. Otherwise
+        resume sending, and redial if necessary.
         """
         if lost and link is self._link and self._owner.link_of(self._peer) is None:
             is_routine = lost.reason in (CLOSE_GOODBYE, "superseded")

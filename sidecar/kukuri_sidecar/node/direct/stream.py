@@ -1,4 +1,4 @@
-"""Writes to the direct message stream of a gossip connection."""
+"""Helpers for sending direct messages, which have their own QUIC stream on a gossip connection."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.gossip_messages import LENGTH_BYTES, max_content_bytes
 
 
 def max_payload_bytes(config: Config) -> int:
-    """Return the payload limit for direct messages, which equals the default limit for unsigned gossip."""
+    """Return the payload limit for direct messages, which is derived from the gossip message size limit."""
     return min(max_content_bytes(config.gossip.max_message_bytes), MAX_PAYLOAD_BYTES)
 
 

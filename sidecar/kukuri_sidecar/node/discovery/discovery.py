@@ -41,8 +41,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 RequestId = str | int | None
 
-# Timeout for withdrawing our record when a discovery source is disabled. All traffic to a disabled source
-# must stop within one second.
+# Timeout for withdrawing our address record when the user disables a discovery source. The timeout is short
+# so that traffic to that source stops within one second.
 WITHDRAW_TIMEOUT_S = 0.8
 # A failed discovery source (network down, port in use) is restarted with a backoff between these two delays.
 RESTART_MIN_S = 1.0
@@ -151,7 +151,7 @@ class Discovery:
 
     @property
     def can_find(self) -> bool:
-        """Return whether any discovery source is configured."""
+        """Return whether any discovery source is running."""
         return bool(self._running)
 
     def provider(self, name: str) -> DiscoveryProvider | None:
@@ -252,7 +252,7 @@ class Discovery:
         provider = source.make()
         if source.publishing is None:
             return _Running(source, provider, None)
-        assert isinstance(provider, Sink)  # noqa: S101 - sources.py sets `publishing` only for a Sink
+        assert isinstance(provider, Sink)  # noqa: S101 - `publishing` implies that the provider can publish
         publisher = RecordPublisher(
             provider,
             source.publishing,
@@ -279,7 +279,7 @@ class Discovery:
             life.cancel_scope.cancel()
 
     async def _keep_alive(self, provider: RunnableProvider, name: str) -> None:
-        """Run a discovery backend, and restart the backend after a failure instead of stopping the node."""
+        """Run a discovery provider, and restart it with backoff whenever it fails."""
         failures = 0
         while True:
             try:

@@ -84,7 +84,7 @@ class DiscoveryService(Discovery, Service):
         return self._shared.freshness.fill() | (local.fill() if local else {})
 
     def observable(self) -> Sequence[str]:
-        """Return the lines of the privacy report that say who can see our lookups."""
+        """Return sentences that tell the user who can see our lookups."""
         _, seen = self.disclosed()
         return seen
 

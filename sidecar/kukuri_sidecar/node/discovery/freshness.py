@@ -11,9 +11,9 @@ MAX_REMEMBERED = 1_000
 # We do not remember an address record's timestamp if it is more than this far ahead of our clock. Such a
 # timestamp would make correctly dated records look stale. The record itself is still accepted.
 MAX_AHEAD_US = 600_000_000
-# We reject an address record that is this much older than the endpoint's newest record from another source.
-# Some lag is normal: endpoints update pkarr relays every five minutes, but the DHT only hourly. We allow two
-# hours because DHT nodes keep a record that long.
+# An address record may lag behind the newest known version by this much before we reject it. Some lag is
+# normal: endpoints update pkarr relays every five minutes, but the DHT only hourly. We allow two hours
+# because DHT nodes keep a record that long.
 MAX_LAG_US = 7_200_000_000
 
 
@@ -37,13 +37,13 @@ class Freshness:
             self.admit(endpoint_id, timestamp_us, "")
 
     def admit(self, endpoint_id: EndpointId, timestamp_us: int, source: str) -> bool:
-        """Return whether to accept an address record, and remember its timestamp.
+        """Return whether an address record is fresh enough to accept.
 
-        We reject a record if the same source has already returned a newer one. We also reject a record that
-        is more than ``MAX_LAG_US`` older than the newest record from any source.
+        We remember the newest timestamp from each source, and reject older records from that source. We also
+        reject a record that lags behind another source by more than ``MAX_LAG_US``.
 
-        We accept a record dated in the future, because our own clock may be wrong. If its addresses are
-        stale, the dial merely fails, because the handshake authenticates the peer.
+        We accept a record dated far in the future, because our own clock may be wrong, but we do not remember
+        its timestamp. The only risk is a failed dial: the handshake still authenticates the peer.
         """
         if self.is_future(timestamp_us):
             return True
@@ -61,7 +61,7 @@ class Freshness:
         return timestamp_us > self._wall_ms() * 1000 + MAX_AHEAD_US
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return how many endpoints are remembered, as name -> (used, limit)."""
+        """Return the number of remembered endpoints and the limit on that number."""
         return {"newest_records": (len(self._newest), MAX_REMEMBERED)}
 
     def newest(self) -> Mapping[EndpointId, int]:

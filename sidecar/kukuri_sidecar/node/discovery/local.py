@@ -175,7 +175,7 @@ class LocalNetwork:
         self._timer_queue.set(("tags", self), anyio.current_time() + SETTLE_S, lambda _: self._say())
 
     def introduce(self) -> None:
-        """Announce our mDNS record at once, because a new endpoint shares a topic with us."""
+        """Announce our mDNS record at once. Call this when a new local peer appears in one of our topics."""
         self._feed(Introduce())
 
     def network_changed(self) -> None:

@@ -33,9 +33,9 @@ from kukuri_sidecar.wire.pkarr import SignedPacket, decode_relay_payload
 
 REQUESTS_PER_S = 2.0  # Our requests to each relay stay within pkarr-relay's default rate limit.
 REQUESTS_BURST = 10.0
-KEPT_S = 7 * 86_400.0  # iroh-dns-server deletes a published record after one week.
-# Pause this long after an HTTP 429 without a usable Retry-After. This matches iroh-dns-server's rate limit on
-# writes.
+KEPT_S = 7 * 86_400.0  # We assume that a pkarr relay stores our record for a week, as iroh's server does.
+# Pause this long after an HTTP 429 without a usable Retry-After. iroh's pkarr relay (iroh-dns-server) allows
+# one write every 4 s.
 PAUSE_S = 4.0
 MAX_PAUSE_S = 3_600.0  # Upper limit on the Retry-After delay that we accept from a pkarr relay.
 # A PUT is normally verified with a GET. After a successful verification, the GET is skipped for this long to

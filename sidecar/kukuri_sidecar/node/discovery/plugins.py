@@ -113,11 +113,14 @@ class Plugin:
     async def _work(
         self, provider: DiscoveryProvider, asked: ProviderRequestEvent, ours: EventLoopToken
     ) -> None:
-        """Handle a request in the plugin's event loop; pass results to the node's loop for validation."""
+        """Call the plugin's ``publish`` or ``resolve`` method, as specified by ``asked``.
+
+        This runs in the plugin's event loop. Results are passed to the node's loop for validation.
+        """
         from_thread.run_sync(self._has_begun, token=ours)
         if isinstance(provider, Sink) and asked.kind == "publish":
-            # The ticket encodes our addresses. Without a ticket we publish empty data, which
-            # withdraws our record.
+            # ``asked.ticket`` is a string that encodes our addresses. If it is missing, we publish empty
+            # data, which withdraws our address record.
             ours_now = decode_ticket(asked.ticket)[1:] if asked.ticket else ()
             await provider.publish(EndpointData(*ours_now))
             return
@@ -128,8 +131,8 @@ class Plugin:
                     return
 
     def _has_begun(self) -> None:
-        # ``_backlog`` counts requests that the plugin has not started, to detect a hung plugin. Reset it
-        # instead of decrementing, because it includes timed-out requests that will never start.
+        # The plugin has started a request, so it is not hung. Reset the count instead of decrementing it,
+        # because the count includes timed-out requests that will never start.
         self._backlog = 0
 
     def _take(self, asked: ProviderRequestEvent, found: Discovered) -> bool:

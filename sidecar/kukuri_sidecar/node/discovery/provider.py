@@ -47,18 +47,18 @@ class Disclosure(Struct, frozen=True):
     observable: str | None
     """A sentence that tells the user which third parties see our lookups, and what they learn."""
     visible_to: str = "anyone"
-    """Who can read the address record that we publish through this discovery provider."""
+    """A phrase that tells the user who can read our addresses, such as "everybody on the local network"."""
     kept_s: float | None = None
-    """Seconds for which our address record stays stored after we last published it, or None if unknown."""
+    """How many seconds our address record stays stored after each publication, or None if unknown."""
     said: EndpointData | None = None
-    """The addresses and relays that the provider published, or None if it published our data unchanged."""
+    """The addresses and relays actually published, if the provider may drop some to fit a size limit."""
 
 
 class DiscoveryProvider(Protocol):
     """Looks up endpoint addresses. All discovery providers are queried in parallel and fail independently.
 
     The constructor must not open sockets. A provider that needs sockets or tasks also implements
-    ``RunnableProvider``. A provider that can store our record also implements ``Sink``.
+    ``RunnableProvider``. A provider that can publish our own addresses also implements ``Sink``.
     """
 
     @property
@@ -176,7 +176,7 @@ def allowed_relay_urls(relay_urls: Iterable[str], own: Iterable[SocketAddr]) -> 
         try:
             return _is_public(host) or _network(host) in ours
         except ValueError:
-            # Resolvers read names such as "127.1" or "0x7f000001" as IP addresses, so reject those too.
+            # Reject "localhost" and disguised IP addresses, such as "127.1" or "0x7f000001".
             last_label = host.rstrip(".").rpartition(".")[2]
             return last_label != "localhost" and not last_label[:1].isdigit()
 

@@ -29,7 +29,7 @@ class ProviderSource:
     def __init__(self, registry: ProviderRegistry, own_id: EndpointId, keepers: tuple[str, ...] = ()) -> None:
         """``keepers`` names the custom discovery providers to which we publish our addresses.
 
-        When that list changes, ``Discovery`` creates a new instance, which publishes our addresses again.
+        When that list changes, ``Discovery`` replaces this object and publishes our addresses again.
         """
         self._registry = registry
         self._own_id = own_id
@@ -56,8 +56,7 @@ class ProviderSource:
 
         If nothing is found and a provider failed, the first error is raised.
         """
-        # Key: a discovery provider's name. Value: its addresses or relay URLs, in a dict that serves as an
-        # ordered set.
+        # The results so far, by provider name. The inner dicts serve as ordered sets.
         addresses: dict[str, dict[SocketAddr, None]] = {}
         relays: dict[str, dict[str, None]] = {}
         failures: list[SidecarError] = []

@@ -27,7 +27,7 @@ DEBOUNCE_MIN_S = 0.5
 DEBOUNCE_MAX_S = 1.0
 # The republish interval varies by this fraction, so that nodes started together do not publish together.
 JITTER = 0.1
-# The first retry comes soon, because publishing often fails only while the DHT is still bootstrapping.
+# The first retry comes soon, because a common cause of failure is that the DHT is still bootstrapping.
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 600.0
 # This timeout is generous: storing a record on the public DHT takes 2 to 10 s.
@@ -55,7 +55,7 @@ class Publication(Struct, frozen=True):
 
 
 class Publishing(Struct, frozen=True):
-    """Configures which addresses we publish to one destination, and how often (with ±10% jitter)."""
+    """Configures which addresses we publish to a discovery service, and how often (with ±10% jitter)."""
 
     policy: Policy
     interval_s: float
@@ -65,10 +65,10 @@ class Publishing(Struct, frozen=True):
 
 
 class SinkDisclosure(Struct, frozen=True):
-    """Describes what we publish to one destination, such as the DHT, for the privacy report.
+    """Tells the user what we publish to one discovery service, such as the DHT.
 
-    ``policy`` names the address types (direct, relay) that we may publish. ``effective`` narrows ``policy``
-    to the types for which we currently have an address.
+    ``policy`` names the address types (direct, relay) that we may publish. ``effective`` omits the types for
+    which we have no address.
     """
 
     sink: str
@@ -105,7 +105,7 @@ class RecordPublisher:
         self._instants = instants
         # The addresses and relays that we last tried to publish, whether or not we succeeded.
         self._published = EndpointData()
-        # True if the destination may still store our record. Only then is there anything to withdraw.
+        # True if ``sink`` may still store our address record. Only then is there anything to withdraw.
         self._may_be_stored = False
         # The last address record that left this process, as (contents, send time in Unix ms).
         self._sent: tuple[EndpointData, int] | None = None
@@ -155,7 +155,7 @@ class RecordPublisher:
             self._advance(anyio.current_time() + (0.0 if self._publishing.is_urgent else pause))
 
     def change(self, publishing: Publishing) -> None:
-        """Apply a new policy and interval. Addresses that the new policy forbids are withdrawn soon."""
+        """Change which addresses we publish and how often. Newly excluded addresses are withdrawn soon."""
         sooner = publishing.interval_s < self._publishing.interval_s and self._due < inf
         self._publishing = publishing
         if sooner:

@@ -33,7 +33,7 @@ class HistoryDatabase:
         # A copy of the rows on disk, so that a save writes only changes. It is None after a failed write,
         # which forces a full rewrite.
         self._saved: dict[bytes, bytes] | None = {}
-        self._is_damaged = False  # True if the file is corrupt and must be renamed before the next write.
+        self._is_damaged = False  # True while a damaged file still has to be moved aside as ``*.corrupt``.
         self.warning: str | None = None
 
     def load(self) -> dict[bytes, bytes]:
@@ -47,7 +47,7 @@ class HistoryDatabase:
                 # file, and Windows cannot rename open files.
                 rows = dict(map(_checked, database.execute(_SELECT).fetchall()))
         except (sqlite3.Error, OSError, StorageError, ValueError) as exc:
-            # sqlite3 raises ValueError if the damaged file's schema contains invalid UTF-8.
+            # We catch ValueError because sqlite3 raises it if a damaged schema contains invalid UTF-8.
             rows = self._salvage()
             self._set_aside(exc, rows)
             self.save(rows)

@@ -105,7 +105,8 @@ class History(Service):
                     self._topics.record_with(topic_id, history)
                 return joined
             loaded = await anyio.to_thread.run_sync(self._load, topic_id, limits)
-            self._require_signed(request)  # Another request may have joined the topic during the load.
+            # Check again: during the load, another request may have joined the topic in a different mode.
+            self._require_signed(request)
             joined = await self._topics.join(request)
             self._attach(topic_id, *loaded)
             return joined
@@ -145,7 +146,7 @@ class History(Service):
         self._inbox.add(peer, body)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
-        """Decode a history frame and pass it to its topic; penalize the peer if it is invalid."""
+        """Decode a history frame and pass it to its topic. Penalize the peer for an invalid frame."""
         from kukuri_sidecar.wire.history import decode_history
 
         try:
@@ -156,7 +157,7 @@ class History(Service):
             self._reputation.report(peer, Fault.FALSE_HISTORY)
 
     def fill(self) -> Fill:
-        """Return (used, maximum) for each limit, measured on the fullest topic or peer queue."""
+        """Return (used, maximum) for each limit. ``used`` is the highest usage of any one topic or peer."""
         archives = [history.archive for history in self._open.values()]
         return {
             "history_messages": (max(map(len, archives), default=0), MAX_MESSAGES),

@@ -44,7 +44,7 @@ class HistoryInbox:
         self._next_at = 0.0
 
     def add(self, peer: EndpointId, body: bytes) -> None:
-        """Queue a frame, unless the peer's queue has overflowed."""
+        """Queue a frame. After an overflow, drop the peer's frames until its queue has drained."""
         if not self._queues:
             self._timer_queue.set(self, self._next_at, self._handle_next)
         queue = self._queues.setdefault(peer, _PeerFrames())

@@ -17,7 +17,7 @@ from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-POLL_S = 0.005  # While we sync past messages with a neighbour, we try to send at this interval.
+POLL_S = 0.005  # While syncing history with a neighbour, we poll for outgoing frames at this interval.
 STALLED_POLL_S = 0.25  # The polling interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
 

@@ -97,13 +97,13 @@ class Shown(Struct):
 class _Times(Struct):
     """Monotonic timestamps of events that affect health, such as the last DHT response.
 
-    The events are detected by comparing successive samples of the counters.
+    We detect these events by polling the node's counters, such as ``datagrams_sent``.
     """
 
     dht_on: float = inf
     dht_answered: float = -inf
     sent: float = -inf
-    # When we sent the oldest unanswered datagram. Receiving any datagram resets this to None.
+    # The time at which we sent the oldest unanswered datagram. Receiving any datagram resets this to None.
     unanswered: float | None = None
     # Subtract this baseline from ``datagrams_sent`` to get the number of unanswered datagrams.
     unanswered_from: int = 0
@@ -348,7 +348,7 @@ def _rpc(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 def _show(shown: Shown, verdict: HealthVerdict, now: float) -> bool:
     """Apply ``verdict`` to a component's reported health, and return whether its state changed.
 
-    A deterioration normally takes effect only after it has lasted ``SETTLE_S``.
+    A worse state must last ``SETTLE_S`` before we report it, unless ``verdict.is_certain`` is set.
     """
     before, after = shown.verdict.state, verdict.state
     if after == before:

@@ -92,8 +92,8 @@ class NodeView(Protocol):
 class Insight(Service):
     """Computes the node's metrics and health from the counters of all services.
 
-    ``host()`` returns statistics on the connection to the host application. The JSON-RPC server sets this
-    callback.
+    The JSON-RPC server sets the ``host`` attribute to a function that returns the RPC connection's
+    statistics.
     """
 
     def __init__(self, services: NodeView) -> None:
@@ -116,11 +116,11 @@ class Insight(Service):
             await self._due.wait()
 
     def tick(self) -> None:
-        """Wake ``run`` to update health and rates; may be called from a plain event loop callback."""
+        """Wake ``run`` to update the node's health and traffic rates. This method does not block."""
         self._due.set()
 
     def observe(self) -> Facts:
-        """Sample the services' counters, update the node's health and emit any changes. Return the sample."""
+        """Return a new sample of the services' counters, and emit events if the node's health changed."""
         now, facts = anyio.current_time(), self.facts()
         self._rates.note(now, self._traffic_totals())
         changes = self._health.observe(facts, now)

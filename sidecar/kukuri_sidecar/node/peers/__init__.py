@@ -4,10 +4,9 @@
 addresses in parallel. ``searches`` looks up missing addresses. ``eviction`` enforces the pool's size limit.
 
 ``path_upgrades`` migrates outbound connections to a better path, for example from a relay to a direct path.
-``hole_puncher`` opens a direct path between two peers behind NATs. We cannot migrate an inbound connection
-from a Rust iroh node, so ``dial_back`` replaces it with an outbound connection.
+``hole_puncher`` opens a direct path between two peers behind NATs. If a Rust iroh node dials us through a
+relay, ``dial_back`` opens an outbound connection, which we can migrate.
 
 ``reputation`` bans peers that flood us, send malformed frames or fail to deliver announced messages. Packet
-loss and silence never count against a peer. ``opinions`` stores the application's block, pin and weight
-settings.
+loss and silence never count against a peer. ``opinions`` stores the application's per-peer settings.
 """

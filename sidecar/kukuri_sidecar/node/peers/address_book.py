@@ -22,12 +22,12 @@ MAX_ORIGINS = 10  # Maximum number of address sources (DHT, gossip, ...) stored 
 # Each address source (DHT, gossip, ...) may supply this many relays per peer, so a lying source cannot crowd
 # out the others.
 MAX_RELAYS_PER_ORIGIN = 2
-# Addresses from these sources were supplied by the application. A peer that has one is evicted last.
+# These sources mark peers that the application supplied. A full address book evicts such peers last.
 HOST_ORIGINS = ("bootstrap", "ticket")
-# Soft limit on untrusted peers, which we know only from third parties or inbound connections. Above this
-# limit, a full address book evicts untrusted peers first.
+# A peer is untrusted if we know it only from third parties or inbound connections. Eviction starts with
+# untrusted peers if there are more than this many.
 MAX_STRANGERS = 256
-# A peer known only from these address sources does not count towards the ``peers_discovered`` metric.
+# The ``peers_discovered`` metric ignores addresses that came from the application or an inbound connection.
 UNDISCOVERED = (*HOST_ORIGINS, "inbound")
 
 
@@ -51,8 +51,8 @@ class _Entry(Struct):
 class AddressBook:
     """An LRU cache of the addresses of up to ``MAX_PEERS`` peers.
 
-    Peers supplied by the application are evicted last. We need them to rejoin a swarm and may never learn
-    them again.
+    Peers supplied by the application are evicted last. We need their addresses to rejoin a swarm, and may
+    have no way to look those addresses up.
 
     Peers known only from third parties or inbound connections are cheap to fake. They are evicted first when
     there are many of them.

@@ -22,13 +22,13 @@ from kukuri_sidecar.wire.ids import EndpointId
 HEAD_START_S = 0.25  # Known addresses get this long to answer before we search for more.
 # If a known address responds, its handshake gets this long to finish before we look up more addresses.
 HANDSHAKE_S = 1.0
-# A dial tries at most this many addresses. Each discovery source supplies up to 8, so three lying sources
-# cannot crowd out an honest fourth.
+# A dial tries at most this many addresses. That is room for 4 discovery sources with 8 addresses each, so a
+# lying source cannot crowd out the others.
 MAX_PLACES = 32
 # The preferred kind of path (direct or relay) gets this head start over the other kind.
 RELAY_PATIENCE_S = 0.25
-# An address that is added to a running dial gets only the rest of the dial's timeout. If the address got less
-# time than this, we dial it again.
+# An address that is found just before a dial times out has little time to answer. If it had less than
+# FAIR_CHANCE_S, we dial it again.
 FAIR_CHANCE_S = 2.0
 
 Search = Callable[[], Awaitable[dict[str, str]]]

@@ -1,4 +1,4 @@
-"""Dials back a peer that reached us through a relay and runs the Rust implementation of iroh.
+"""Dials back Rust iroh peers that connected to us through a relay.
 
 Rust iroh needs QUIC multipath to move from a relay to a direct path. We do not support multipath, so we open
 a second connection to the peer. As the QUIC client, we can migrate this connection to a direct path (see
@@ -15,14 +15,17 @@ from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.records import PeerRecords, supersedes
 from kukuri_sidecar.node.timer_queue import TimerQueue
 
-# Delay before we dial back a peer that has connected to us. The peer sends on whichever connection it
-# registered last, so our new connection must not overtake the inbound one.
+# The peer sends on its newest connection, which must be the one that we dial. This delay lets the peer finish
+# setting up the original connection first.
 FIRST_PAUSE_S = 0.25
 LONGEST_PAUSE_S = 300.0  # The delay between dial-back attempts doubles up to this limit.
 
 
 class DialBack:
-    """Replaces inbound relayed connections from iroh nodes with outbound ones, retrying as needed."""
+    """Dials back iroh nodes that connected to us through a relay, retrying as needed.
+
+    The new connection also starts on a relay, but as its QUIC client we can migrate it to a direct path.
+    """
 
     def __init__(
         self, records: PeerRecords, dials: DialScheduler, punches: HolePuncher, timer_queue: TimerQueue

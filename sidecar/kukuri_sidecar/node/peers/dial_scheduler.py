@@ -29,23 +29,23 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
 MAX_PARALLEL_DIALS = 8
-# If a dial to the peer is in progress, ``reach()`` waits this long for the result before it starts its own
-# dial. The value covers three round trips on a bad network.
+# If a peer is already being dialled, the connectivity check waits this long for that dial before it starts
+# another. The value covers three round trips on a bad network.
 HEALTHY_DIAL_S = 1.0
 # Timeout for dialling an address whose peer id is unknown. It is short because such addresses come from the
 # public DHT, where most are stale.
 MEET_TIMEOUT_S = 3.0
-# When we dial a peer to replace an inbound connection, we first wait until that connection is SIMULTANEOUS_S
-# old. Otherwise the peer would see simultaneous dials and might keep using the old connection. We wait this
-# much longer because the peer may have finished the handshake one or two round trips after us.
+# We replace an inbound connection only when it is SIMULTANEOUS_S + REPLACE_MARGIN_S old. Otherwise the peer
+# would see simultaneous dials and might keep the old connection. The margin is needed because the peer may
+# finish the handshake one or two round trips after us.
 REPLACE_MARGIN_S = 0.5
 
 
 class DialScheduler:
     """Runs all outbound dials.
 
-    ``established(connection, source)`` is called for each new connection. ``source`` says where we learned
-    the address, or is None if the address is already in the address book.
+    The constructor takes an ``established`` callback, which receives each new connection and the source of
+    its address, such as "rendezvous". The source is None if the address is already in the address book.
     """
 
     def __init__(
@@ -114,8 +114,8 @@ class DialScheduler:
         """Start dialling the peer in the background. The peer must have no dial in progress.
 
         On failure, the ``unreachable`` callback is called. With ``by_relay=False``, only known direct
-        addresses are tried; this serves to replace a relayed connection. If ``only_relay`` is set, only that
-        relay URL is tried.
+        addresses are tried. Use this option to replace a relayed connection with a direct one. If
+        ``only_relay`` is set, only that relay URL is tried.
         """
         assert self._tasks is not None  # noqa: S101 - callers must call open() first
         assert self.endpoint is not None  # noqa: S101
@@ -135,17 +135,17 @@ class DialScheduler:
         return dial
 
     def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
-        """Handle an inbound connection: wake the tasks that wait for our own dial to the same peer.
+        """Handle an inbound connection from a peer that we may be dialling at the same time.
 
-        If both sides dial at once, the dial from the lower endpoint id wins (see ``topics.links``). If our
-        dial loses, we cancel it, unless the peer has already answered our handshake. A Rust iroh peer may be
-        using our connection by then, and would react to a close by dropping us as a gossip neighbour.
+        Tasks that wait for our dial wake up. If the peer has the lower endpoint id, its connection wins the
+        tie-break (see ``topics.links``), and our dial is redundant.
         """
         if peer.dial is None:
             return
         peer.dial.done.set()
         is_answered = self.endpoint is not None and self.endpoint.is_answered(endpoint_id)
-        # After simultaneous dials, both sides use the connection dialled by the lower endpoint id.
+        # Do not cancel a dial that the peer has answered. A Rust iroh peer may already be using that
+        # connection, and would drop us as a gossip neighbour if we closed it.
         if endpoint_id < self._own_id and not is_answered:
             peer.dial.scope.cancel()
 

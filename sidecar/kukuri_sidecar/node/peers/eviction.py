@@ -16,13 +16,14 @@ from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# This many pool slots are reserved for peers that we dial or that the application requests or pins. To free a
-# reserved slot, we may evict an inbound peer even if it is a gossip neighbour.
+# This many pool slots are reserved for outbound peers and peers that the application wants connected. Other
+# peers may borrow these slots. When we need a slot back, we may evict even a gossip neighbour.
 RESERVED_SLOTS = 8
-RESERVED_SLOT_DIVISOR = 5  # At most a fifth of the pool's slots are reserved, which matters in small pools.
+RESERVED_SLOT_DIVISOR = 5  # A small pool reserves fewer than RESERVED_SLOTS: at most a fifth of its slots.
 # A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
 GRACE_S = 30.0
-# While the connection pool is full, we evict one peer per interval, but only peers that no topic uses.
+# While the connection pool is full, we evict one peer every CROWDED_S seconds. Peers that a topic uses are
+# exempt.
 CROWDED_S = 10.0
 
 
@@ -46,11 +47,11 @@ def choose_eviction(
 ) -> EndpointId | None:
     """Return the peer to evict, or None if all are protected.
 
-    We never evict a chosen peer: one that we dialled or that the application wants connected. Any other peer
-    is protected while a topic uses it, and for ``GRACE_S`` after it connects.
+    A peer is "chosen" if we dialled it or the application wants it connected. Chosen peers are never evicted.
+    Other peers are protected while a topic uses them, and for ``GRACE_S`` after they connect.
 
-    A few slots are reserved for chosen peers, so that inbound peers cannot block our dials. Set ``for_us`` to
-    make room for a dial. If chosen peers hold fewer slots than reserved, any other peer may then be evicted.
+    There is one exception, so that inbound peers cannot block our dials. If we need room to dial (``for_us``)
+    and chosen peers have not filled their reserved slots, the other peers lose their protection.
 
     The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
     lowest score, then the newest connection.

@@ -1,8 +1,10 @@
-"""The hello protocol, which asks each peer for its clock time and a random id that identifies its process.
+"""The hello protocol, which asks a peer for its clock time and a random id that identifies its process.
 
 The time reveals clock skew. The random id reveals whether two processes share one endpoint id. We send
-requests on new connections and on demand, never periodically. Rust iroh nodes get no requests. Turning off
-``gossip.announce_capabilities`` disables the protocol.
+requests on new connections and on demand, never periodically.
+
+The protocol is our own extension, so we skip peers that run Rust iroh. Turning off
+``gossip.announce_capabilities`` disables it entirely.
 """
 
 from __future__ import annotations
@@ -27,8 +29,8 @@ from kukuri_sidecar.wire.hello_message import (
 )
 from kukuri_sidecar.wire.ids import EndpointId
 
-# We request a peer's clock time and process id up to this many times, because datagrams can be lost. We then
-# give up, because older sidecars never respond.
+# We send a hello request up to this many times, because it travels in an unreliable QUIC datagram. We then
+# give up, because older versions of this program never respond.
 ATTEMPTS = 3
 RETRY_S = 1.0
 # We ignore responses that take longer than this. Our estimate of the peer's clock can be off by half the
@@ -39,7 +41,7 @@ FRESH_S = 1.0  # Wait at least this long before asking a peer for its time again
 ANSWERS_PER_S, ANSWERS_BURST = 2.0, 8.0
 # When two processes share an endpoint id, we emit one event and suppress repeats for this long.
 DUPLICATE_KEPT_S = 300.0
-MAX_DUPLICATES = 64  # We track at most this many reports of duplicate endpoint ids and drop the excess.
+MAX_DUPLICATES = 64  # We remember at most this many cases of two processes sharing an endpoint id.
 
 
 class _HelloExchange(Struct, eq=False):
@@ -56,13 +58,13 @@ class _HelloExchange(Struct, eq=False):
     attempts: int = 0  # Counts the transmissions of the pending request. A response resets it to 0.
     # A random id that identifies the peer's process; None until the peer has answered.
     instance: int | None = None
-    # The peer was provably running at this time, because it answered a request that we sent then.
+    # The time at which we sent the last request that the peer answered.
     alive_at: float = -inf
     # Add this offset to our monotonic time to get the peer's Unix time. The offset stays valid when our wall
     # clock is adjusted.
     offset_s: float = 0.0
     is_copy: bool = False  # True once we have seen a second process with the peer's id.
-    # The peer's latest report on whether a second process is using our endpoint id.
+    # The peer's latest report on whether two different processes have connected to it with our endpoint id.
     claim: CopyStatus = CopyStatus.NONE
 
     def is_pending(self, now: float) -> bool:
@@ -84,14 +86,14 @@ class Hellos:
         self._context = context
         self._own_id = context.secret.endpoint_id
         self._exchanges: dict[EndpointId, dict[Connection, _HelloExchange]] = {}
-        # Key: (duplicated endpoint id, reporting peer). The peer is None if we detected the duplicate
-        # ourselves. Value: the monotonic time when the report expires.
+        # Recent cases of two processes sharing an endpoint id, as {(shared id, witness): monotonic expiry
+        # time}. The witness is the peer that told us, or None if we noticed the case ourselves.
         self._duplicates: dict[tuple[EndpointId, EndpointId | None], float] = {}
 
     def established(self, connection: Connection) -> None:
-        """Request the peer's random instance id on each of its connections.
+        """Send a hello request on the new connection and on all other connections to the same peer.
 
-        Different answers reveal that two processes share the peer's endpoint id.
+        Each response identifies the process that sent it, so we notice if two processes share an endpoint id.
         """
         if not connection.is_iroh:
             exchanges = self._exchanges.setdefault(connection.peer, {})
@@ -108,7 +110,7 @@ class Hellos:
                 del self._exchanges[connection.peer]
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Handle a QUIC datagram that requests or reports a clock time. Other datagrams are ignored."""
+        """Handle a QUIC datagram that holds a hello request or response. Other datagrams are ignored."""
         exchange = self._exchanges.get(connection.peer, {}).get(connection)
         if exchange is None or not self._is_on:
             return
@@ -139,9 +141,10 @@ class Hellos:
             self.refresh(peer)
 
     def is_waiting(self, patience_s: float) -> bool:
-        """Return whether a request that we sent in the last ``patience_s`` still awaits its final response.
+        """Return whether a hello request from the last ``patience_s`` still awaits its final response.
 
-        A response is not final if the peer is still checking whether another process uses our endpoint id.
+        A peer that has several connections from our endpoint id checks whether they all lead to one process.
+        Its response is final only when that check is done.
         """
         since = anyio.current_time() - patience_s
         return any(
@@ -216,8 +219,8 @@ class Hellos:
                 if not one.is_copy:
                     one.is_copy = True
                     self._report(peer, None)
-                    # Warn the peer that another process uses its endpoint id. QUIC datagrams can be lost, so
-                    # the warning goes in a hello request, which we retry if it gets no response.
+                    # Warn the peer that another process uses its endpoint id. The hello request carries the
+                    # warning, and is resent if it gets lost.
                     self._ask(one)
 
     def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:

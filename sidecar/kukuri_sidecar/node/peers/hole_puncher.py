@@ -1,8 +1,9 @@
 """NAT hole punching. Two peers swap addresses over a relay, then ping each other simultaneously.
 
-Our implementation sends addresses in QUIC datagrams (``proto.quic.punching``). Rust iroh uses dedicated QUIC
-frames (``proto.quic.migration``). The QUIC client initiates, because only the client can migrate the
-connection (RFC 9000 section 9).
+We support two ways to swap addresses. With peers that run this program, we use QUIC datagrams
+(``proto.quic.punching``). With Rust iroh peers, we use iroh's QUIC extension frames
+(``proto.quic.migration``). The QUIC client initiates, because only the client can migrate the connection (RFC
+9000 section 9).
 
 Hole punching requires ``relay.mode = fallback`` and ``gossip.announce_capabilities``. Otherwise this module
 sends nothing and discloses no address.
@@ -26,8 +27,8 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, decode_whereabouts, encode_whereabouts
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Hole punching attempts are numbered from 1. A message with number 0 instead asks the peer to start an
-# attempt or to report our public address.
+# This message number marks a special request; real hole punching attempts count from 1. Over a relay, the
+# request means "start an attempt". Over a direct path, it means "tell me my public address".
 NUDGE = 0
 # To learn our public address, we query up to this many peers at once and keep up to this many responses.
 MAX_MIRRORS = 3
@@ -68,7 +69,7 @@ class HolePuncher:
                 connection.probe(self._allowed(connection.announced, now), own=self._ours())
 
     def announced(self, connection: Connection) -> None:
-        """Restart hole punching, because the peer has advertised a new address in an iroh QUIC frame."""
+        """Handle an iroh peer's ADD_ADDRESS frame: restart hole punching if the rate limit allows."""
         punching = self._punchings.get(connection)
         if punching and punching.may_be_asked(anyio.current_time()):
             self.begin(connection)
@@ -80,7 +81,10 @@ class HolePuncher:
             self._timer_queue.cancel((self, connection))
 
     def is_mutual(self, connection: Connection) -> bool:
-        """Return whether both sides take part in hole punching. Plain iroh nodes always support it."""
+        """Return whether both sides take part in hole punching.
+
+        A Rust iroh peer always takes part, so in that case only our own setting matters.
+        """
         if connection.is_iroh:
             return self.is_on
         punching = self._punchings.get(connection)
@@ -93,7 +97,7 @@ class HolePuncher:
         self._begin_anew()
 
     def noted(self, connection: Connection, data: bytes) -> None:
-        """Handle a hole punching datagram. False addresses in it can only make us send a few pings."""
+        """Handle a hole punching datagram. At worst, a lying peer makes us send a few useless pings."""
         if not self.is_on or connection.is_iroh:
             return
         try:
@@ -147,7 +151,10 @@ class HolePuncher:
         return tuple(dict.fromkeys([*self._seen.values(), *self.own_addresses()]))
 
     def _allowed(self, named: Iterable[SocketAddr], now: float) -> tuple[SocketAddr, ...]:
-        """Return the addresses to ping, omitting rate-limited IPs and private IPs outside our networks."""
+        """Return the addresses that we may ping now.
+
+        Each IP is rate-limited. A private IP must also belong to one of our own networks.
+        """
         addresses = worth_a_dial(named, self.own_addresses())
         hosts = {
             host: self._rate_limit.may(host, now) for host in dict.fromkeys(one.host for one in addresses)

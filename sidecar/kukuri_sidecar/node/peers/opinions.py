@@ -9,7 +9,7 @@ from msgspec import Struct
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.wire.ids import EndpointId
 
-MAX_BLOCKED = 1024  # Matches the gossip layer's limit on blocked peers, ``GossipConfig.max_blocked``.
+MAX_BLOCKED = 1024  # Matches the gossip layer's limit on blocked peers, ``GossipCoreConfig.max_blocked``.
 # The application may pin this many peers to protect them from eviction. The limit matches the gossip layer's
 # ``GossipCoreConfig.max_pinned``.
 MAX_PINNED = 64

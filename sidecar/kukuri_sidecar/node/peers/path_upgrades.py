@@ -28,7 +28,10 @@ SILENT_S = 7.0
 
 
 class PathUpgrades:
-    """Probes for better paths to connected peers. No probes run unless some peer has a relay."""
+    """Probes for better paths to connected peers.
+
+    Periodic probing runs only while at least one connected peer is reachable through a relay.
+    """
 
     def __init__(
         self,
@@ -86,8 +89,8 @@ class PathUpgrades:
     def look(self, endpoint_id: EndpointId, peer: PeerRecord, *, at_once: bool = False) -> None:
         """Try to move the peer's connection from a relay to a direct path, or the reverse.
 
-        We try if the peer has stopped responding, or if ``relay.mode`` prefers the other kind of path.
-        Attempts back off while the current path still works; ``at_once`` resets the backoff.
+        A move is needed when the peer stops responding, or when ``relay.mode`` prefers the other kind of
+        path. Attempts back off while the current path still works; ``at_once`` resets the backoff.
         """
         mode, connection, now = self._config.relay.mode, peer.connections[-1], anyio.current_time()
         if mode in ("disabled", "only") or self.endpoint is None:
@@ -119,8 +122,8 @@ class PathUpgrades:
     def _replace(self, endpoint_id: EndpointId, peer: PeerRecord, connection: Connection, now: float) -> None:
         """Dial a peer directly if it reached us through a relay and does not take part in hole punching.
 
-        We wait until the relayed connection is ``REPLACE_AFTER_S`` old. If two connections open at about the
-        same time, a tie-break picks one (``node.topics.links``), and the relayed connection could win.
+        We wait until the relayed connection is ``REPLACE_AFTER_S`` old. Otherwise the two connections would
+        count as simultaneous dials, and the relayed one could win the tie-break (``node.topics.links``).
         """
         is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
         if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:

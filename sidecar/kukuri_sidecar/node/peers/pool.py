@@ -72,7 +72,7 @@ class PeerPool(Service):
         self._peers: PeerRecords = {}
         self.reputation = Reputation(rng)
         self.reputation.on_ban = self._banned
-        # Fires when a peer's ban status changes or the application changes its settings for a peer.
+        # Fires when a ban starts or ends, or when the application changes a peer setting such as ``blocked``.
         self.on_opinion: Signal[[]] = Signal()
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
@@ -119,9 +119,10 @@ class PeerPool(Service):
         unreachable: Callable[[EndpointId, SidecarError], None],
         topics_of: Callable[[EndpointId], tuple[TopicId, ...]],
     ) -> None:
-        """Register the service that uses the connections; call this before ``run``.
+        """Set the pool's callbacks. Call this before ``run``.
 
         ``user_for`` returns a new connection's event handler. ``unreachable`` is called when a dial fails.
+        ``topics_of`` returns the topics that use a peer.
         """
         self._user_for, self._dials.unreachable = user_for, unreachable
         self._topics_of = self._eviction.topics_of = topics_of
@@ -252,7 +253,7 @@ class PeerPool(Service):
         return peer is not None and peer.capabilities is not None
 
     def knows(self, endpoint_id: EndpointId) -> bool:
-        """Return whether the peer is in the pool, in the address book, or blocked, pinned or weighted."""
+        """Return whether we hold a pool entry, addresses or application settings for the peer."""
         return endpoint_id in self._peers or endpoint_id in self.book or endpoint_id in self.opinions
 
     def learn(self, hint: PeerHint, origin: str) -> bool:
@@ -348,10 +349,10 @@ class PeerPool(Service):
         return None
 
     def judge(self, endpoint_id: EndpointId, opinion: Opinion) -> None:
-        """Store the peer's block, pin and weight settings. Blocking disconnects it and prevents dials.
+        """Store the application's settings for a peer, such as whether the peer is blocked.
 
-        Other peers may still forward a blocked peer's messages to us. Raises UnknownPeer for an unknown id,
-        and LimitReached if too many peers are blocked, pinned or weighted.
+        Blocking disconnects the peer and prevents dials, but other peers may still forward its messages to
+        us. Raises UnknownPeer for an unknown id, and LimitReached if too many peers have custom settings.
         """
         if not self.knows(endpoint_id):
             raise UnknownPeer("this endpoint id was never heard of")
@@ -416,7 +417,7 @@ class PeerPool(Service):
 
     @property
     def connected(self) -> int:
-        """Number of peers with a live connection."""
+        """Number of connected peers. Each takes one slot in the pool."""
         return self._eviction.taken
 
     def reached(self, wanted: Iterable[EndpointId]) -> tuple[int, int]:

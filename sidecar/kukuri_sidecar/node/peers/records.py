@@ -51,9 +51,10 @@ PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]
 def supersedes(new: Connection, old: Connection) -> bool:
     """Return True if ``new`` replaces ``old``, or False if the two count as simultaneous dials.
 
-    Normally, ``new`` must be established more than ``SIMULTANEOUS_S`` after ``old``. But a Rust iroh peer
-    switches to its newest connection at once, and we must agree with its choice. So with such a peer, ``new``
-    also wins if we dialled it after ``old`` was established.
+    Connections count as simultaneous if they are established within ``SIMULTANEOUS_S`` of each other.
+
+    The exception is a dial to a Rust iroh peer that is already connected. Such a peer switches to the new
+    connection at once, so we must switch too.
     """
     is_dialled_back = new.is_iroh and new.dialled_at > old.established_at
     return is_dialled_back or new.established_at > old.established_at + SIMULTANEOUS_S
@@ -62,8 +63,8 @@ def supersedes(new: Connection, old: Connection) -> bool:
 def record_of(records: PeerRecords, endpoint_id: EndpointId) -> PeerRecord:
     """Return the peer's record, creating it if needed.
 
-    A full table evicts its oldest idle record. Peers requested by the application are evicted last, so a
-    flood of unknown peers cannot displace them.
+    A full table evicts its oldest idle record. Peers that the application told us to connect to are evicted
+    last, so a flood of unknown peers cannot displace them.
     """
     peer = records.get(endpoint_id)
     if peer is None:

@@ -19,10 +19,10 @@ _log = logging.getLogger(__name__)
 
 
 class Standing(Struct, frozen=True):
-    """A peer's reputation: its block, pin and weight settings, its behaviour score and any ban."""
+    """A peer's reputation. The application sets ``opinion``; the rest results from the peer's behaviour."""
 
     opinion: Opinion
-    score: float  # Rates the peer's behaviour only; the application's weight is not included.
+    score: float  # The score does not include ``opinion.weight``.
     faults: dict[Fault, int]
     ban: Ban | None
 

@@ -20,7 +20,7 @@ SEARCH_TIMEOUT_S = 15.0  # The timeout leaves room for a public DHT lookup, whic
 # Initial backoff between lookups of one peer. We back off for privacy: each lookup reveals the peer's id to
 # about 30 DHT nodes.
 SEARCH_PAUSE_MIN_S = 0.5
-SEARCH_PAUSE_MAX_S = 300.0  # Upper limit of the backoff between failed searches.
+SEARCH_PAUSE_MAX_S = 300.0  # Maximum backoff between lookups of one peer.
 
 
 class Finder(Protocol):

@@ -9,8 +9,8 @@ from kukuri_sidecar.node.peers.address_book import HOST_ORIGINS
 from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.relay_url import is_among, relay_key
 
-# Addresses from these sources are unsigned, so this module filters them. Address lookups (DHT, DNS, ...) are
-# not listed, because they filter their own results.
+# This module filters the addresses from these sources, because anyone can forge them. Address lookups (DHT,
+# DNS, ...) filter their own results.
 HEARSAY = ("gossip",)
 
 

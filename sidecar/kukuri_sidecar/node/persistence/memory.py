@@ -53,7 +53,10 @@ class RememberedPeer(Entry, frozen=True):
     is_kept: bool = False  # True if the application asked us to dial this peer after every restart
 
     def key(self) -> str:
-        """Return the endpoint id. Raises DecodeError if ``host`` is not a valid ``host:port``."""
+        """Validate this saved entry and return its unique key, the endpoint id.
+
+        Raises DecodeError if ``host`` is not a valid ``host:port``.
+        """
         HostPort.parse(self.host)
         return self.endpoint_id
 

@@ -18,8 +18,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # We allow only a few custom discovery providers, because a single lookup may query all of them.
 MAX_PROVIDERS = 8
-# Maximum number of pending requests over all custom discovery providers. It allows about three requests for
-# each of 64 topics and 8 concurrent dials.
+# Maximum number of pending requests over all custom discovery providers. It is sized for a busy node: (64
+# topics + 8 concurrent dials) * 3 requests, rounded up.
 MAX_QUESTIONS = 256
 # A discovery provider's response may list at most this many peers.
 MAX_ITEMS = 64
@@ -148,9 +148,11 @@ class ProviderRegistry(Service):
     ) -> bool:
         """Accept a discovery provider's response; return False if the request is no longer pending.
 
-        Raises InvalidParams if we never issued ``request_id``. Raises InvalidPeer, with the item's index, if
-        an item does not match the request. Raises LimitReached after ``MAX_ANSWERS`` partial responses. In
-        each case the whole response is discarded.
+        ``items`` lists the peers that the provider found.
+
+        Raises InvalidParams if we never issued ``request_id``, InvalidPeer if an item does not match the
+        request, and LimitReached after ``MAX_ANSWERS`` partial responses. In each case the whole response is
+        discarded.
         """
         if not 0 < request_id <= self._last_id:
             raise InvalidParams(

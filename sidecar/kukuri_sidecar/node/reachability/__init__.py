@@ -3,10 +3,9 @@
 ``udp_block_detector`` reports blocked UDP in two cases: the OS refuses to send, or several hosts stay silent
 while TCP works. Silence alone is not enough, because it has many causes.
 
-``port_mapping`` asks the router to open our port by PCP or NAT-PMP (``proto.port_lease``) or UPnP
-(``net.upnp``).
+``port_mapping`` asks the router to open our port by PCP, NAT-PMP or UPnP.
 
 After a network change or a long system sleep, ``local_endpoint`` notifies every service, and we ping all
-peers. Outbound connections migrate to our new address. Inbound connections cannot migrate, so we dial those
-peers.
+peers. Outbound connections migrate to our new address. Only a QUIC client can migrate, so we replace inbound
+connections by dialling those peers.
 """

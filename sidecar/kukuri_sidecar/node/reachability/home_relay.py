@@ -17,7 +17,7 @@ from kukuri_sidecar.node.transport import Transport
 # At startup, wait this long before connecting to iroh's default relays. Otherwise TLS setup would slow down
 # the first RPC responses.
 PUBLIC_DELAY_S = 0.25
-MEASURE_S = 1.0  # Once one relay's latency is measured, wait this long for the other relays before choosing.
+MEASURE_S = 1.0  # After the first relay answers a ping, wait up to this long for the others.
 # Wait this long before giving up on the home relay, so that a relay restart does not change our published
 # address records.
 PATIENCE_S = 3.0
@@ -100,7 +100,10 @@ class HomeRelay(Service):
                 await self._while_served(home)
 
     async def _while_served(self, home: str) -> None:
-        """Wait until the home relay has been down for ``PATIENCE_S`` or a new selection is requested."""
+        """Wait until the home relay has been down for ``PATIENCE_S`` or a new selection is requested.
+
+        A relay counts as up while it is connected and has a measured latency.
+        """
         while not self._must_reselect:
             await self._until(lambda: not self._is_measured(home))
             with anyio.move_on_after(PATIENCE_S):

@@ -57,12 +57,12 @@ def own_addresses(
 def forwarded_addresses(
     advertised: Iterable[str], mapped: SocketAddr | None, seen_by_dht: Iterable[SocketAddr]
 ) -> tuple[SocketAddr, ...]:
-    """Return the addresses from ``advertised`` and ``mapped`` that we can announce in the DHT.
+    """Return the addresses that we can announce in the DHT.
 
-    An announcement carries only a port; the DHT node takes the IP from our packet's source address. So we
-    omit an address if DHT nodes see us at a different IP.
+    ``advertised`` comes from the configuration, and ``mapped`` from the router's port mapping. DHT nodes
+    always store the source IP of an announcement, so we omit addresses with a different IP.
     """
-    # A private mapped address means a second NAT beyond our router, so outside peers cannot reach it.
+    # If the router's external IP is private, the router is behind a second NAT and peers cannot reach it.
     if mapped and not _is_global(mapped.host):
         mapped = None
     seen = {address.is_ipv6: address.host for address in seen_by_dht}

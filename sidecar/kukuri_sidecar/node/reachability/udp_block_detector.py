@@ -16,7 +16,7 @@ from kukuri_sidecar.node.states import Udp
 # Start probing for blocked UDP after this long without a response. Good networks respond faster.
 DOUBT_S = 0.9
 # UDP may be declared blocked after this long without a response. The value exceeds the round-trip time of
-# even a bad network, yet lets us report blocked UDP within 4 s.
+# even a bad network. It also leaves time for polling and probes, as we aim to report a block within 4 s.
 SILENCE_S = 2.4
 # At least this many hosts must be unresponsive before UDP is declared blocked, because a single host may
 # simply be down.
@@ -26,8 +26,8 @@ MIN_SILENT_HOSTS = 2
 MIN_DENIED = 3
 PAUSE_S = 10.0  # Wait at least this long between two UDP probes, and likewise between two TCP probes.
 LOOK_S = 0.5  # While our datagrams go unanswered, the detector should be polled at this interval.
-# When we measure how long UDP has been silent, we cap each gap between two polls at this value. A longer gap
-# may only mean that our process was busy or suspended.
+# Each poll adds at most this many seconds to the measured UDP silence. A longer gap between polls may only
+# mean that our process was busy or suspended.
 LONGEST_LOOK_S = 1.5
 
 
@@ -74,14 +74,14 @@ class UdpBlockDetector:
         self._looked_at = now
         # Seconds for which our datagrams have gone unanswered, or None if we expect no response.
         self._silent_s: float | None = None
-        # To tell blocked UDP from being offline, we need a TCP response that arrived after this time. The
-        # value is None while UDP works.
+        # The start of the current UDP silence, or None after a datagram arrives. A TCP response during the
+        # silence proves that we are online.
         self._proof_from: float | None = now
         self._denied_from = self._before.denied
         self._asked_hosts_at = self._asked_server_at = -inf
 
     def observe(self, seen: Seen, now: float) -> Wish:
-        """Update ``udp`` from the latest counters; return the probes that the caller should send next."""
+        """Decide from the latest counters whether UDP is blocked, and return the probes to send next."""
         before, self._before = self._before, seen
         looked_s, self._looked_at = min(now - self._looked_at, LONGEST_LOOK_S), now
         if seen.received > before.received:

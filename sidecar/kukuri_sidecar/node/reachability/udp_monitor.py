@@ -57,7 +57,7 @@ class UdpMonitor(Service):
         return self._detector is not None and self._detector.is_local
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Forget whether UDP is blocked when this machine moves to another network."""
+        """After a move to another network, restart the detection of blocked UDP."""
         if NetworkChange.MOVED not in change:
             return
         self._was_blocked = False
@@ -96,9 +96,10 @@ class UdpMonitor(Service):
             self._context.network_changed(NetworkChange.UDP_RETURNED)
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Send an HTTP request to the pkarr relays whenever ``UdpBlockDetector`` asks, until cancelled.
+        """Send the HTTP probes that ``UdpBlockDetector`` requests. Runs until cancelled.
 
-        If HTTP works while UDP gets no responses, we know that we are online and UDP is blocked.
+        If HTTP works while UDP gets no responses, we are online and UDP is blocked. Any HTTP server would do
+        for this test; we use the configured pkarr relays.
         """
         task_status.started()
         while True:
@@ -106,8 +107,8 @@ class UdpMonitor(Service):
             self._wants_answer = anyio.Event()
             pkarr = self._discovery.provider("pkarr")
             if pkarr is None:
-                # With pkarr disabled we have no HTTP server to probe. The detector then relies on relay
-                # traffic to learn that TCP works.
+                # With pkarr disabled we have no HTTP server to probe. Traffic from iroh relays can still show
+                # that TCP works.
                 continue
             with anyio.move_on_after(ASK_S), suppress(SidecarError):
                 async with aclosing(pkarr.resolve(self._own_id)) as records:  # type: ignore[type-var]

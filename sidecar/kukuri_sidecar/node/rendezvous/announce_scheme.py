@@ -37,23 +37,23 @@ from kukuri_sidecar.wire.rendezvous_key import announce_key, epochs_at
 
 # We announce our address at this interval, because DHT nodes forget it after 30 minutes.
 ANNOUNCE_INTERVAL_S = 25 * 60.0
-# Pauses between the first DHT lookups after joining a topic. The immediate repeat finds a peer that announced
-# itself during our first lookup. The later repeats find peers that join soon after us.
+# Delays between the first DHT lookups after we join a topic. The first delay is 0, because a peer may have
+# announced itself during our first lookup. The later lookups find peers that join soon after us.
 FIRST_PAUSES_S = (0.0, 0.5, 1.0, 2.0, 4.0)
-# Pause between DHT polls while we have no neighbour, so that we dial a newcomer within 10 s.
+# Pause between DHT polls while we have no neighbour. Even with jitter, we find a new member within 10 s.
 EAGER_INTERVAL_S = 8.0
-# While we have no neighbour, we poll the DHT often. If new topic members can reach us through a relay, we
-# slow down after this long.
+# If we have a relay, fast DHT polling ends after this long without a neighbour. New members can reach us
+# through the relay, so they need not wait for us to find them.
 EAGER_FOR_S = 300.0
-# Normal pause between DHT polls, short enough for hole punching. When a new topic member dials us, its NAT
-# lets our packets in for 30 s. We must find the member in the DHT and dial back within that time.
+# Normal pause between DHT polls; it must stay below 30 s. If our NAT blocks a new member's dial, we have 30 s
+# to find the member and dial back. After that, the member's NAT mapping expires.
 QUIET_INTERVAL_S = 25.0
-# Pause between DHT polls once the topic has CALM_NEIGHBORS neighbours. We keep polling so that disconnected
-# groups of topic members find each other within a minute.
+# Pause between DHT polls once we have enough neighbours. We still poll so that a partitioned topic heals
+# within a minute.
 CALM_INTERVAL_S = 45.0
 CALM_NEIGHBORS = 3
-# We poll this many of the DHT nodes closest to the infohash. Each topic member announces to the 8 closest
-# nodes that it can find. These sets differ between members, but usually share the very closest nodes.
+# We poll only this many of the DHT nodes closest to the infohash. Each topic member announces to 8 nodes, but
+# only the closest few are likely to receive every member's announcement.
 POLLED_NODES = 4
 JITTER = 0.2
 
@@ -95,7 +95,7 @@ class AnnounceScheme:
         self._alone_since = inf
 
     async def meet(self) -> AsyncGenerator[SocketAddr, None]:
-        """Announce and look up the topic in the DHT until closed; yield each address found, even repeats."""
+        """Keep announcing ourselves in the DHT, and yield topic members' addresses, including duplicates."""
         first_pauses = deque(FIRST_PAUSES_S)
         forwarded = self._forwarded()
         is_newcomer = True
@@ -136,10 +136,10 @@ class AnnounceScheme:
         return key == self._polled_key and bool(self._polled) and all(self._polled.values())
 
     async def _poll(self, key: Target) -> list[SocketAddr]:
-        """Ask one DHT node per address family for the peers under ``key``, and return these peers.
+        """Return the peers announced under ``key``, asking one DHT node per address family.
 
         We have announced ourselves, so a working node returns at least our own address. If a node returns
-        nothing, we remove it from ``_polled`` and try another node from that queue.
+        nothing, we stop polling that node and ask another.
         """
         found: list[SocketAddr] = []
         for is_v6, nodes in self._polled.items() if self._can_poll(key) else ():
@@ -157,10 +157,10 @@ class AnnounceScheme:
         return found
 
     async def _look_up(self, keys: list[Target], current: Target) -> AsyncGenerator[SocketAddr, None]:
-        """Look up the infohashes in ``keys`` concurrently, and yield the peers found.
+        """Look up the infohashes in ``keys``, renew any announcements that are due, and yield the peers.
 
-        A lookup also renews our announcement if necessary. ``current`` is the topic's current infohash. We
-        remember the DHT nodes closest to it, so that we can later ask them directly for new members.
+        A topic's infohash changes every six hours, and ``current`` is the one in use now. We remember the DHT
+        nodes closest to ``current``, so that we can poll them later.
         """
         if current in keys and (current != self._polled_key or self._is_due(current)):
             self._polled_key, self._polled = current, {}
@@ -181,16 +181,16 @@ class AnnounceScheme:
                             is_stored |= report.write is not None and report.write.stored > 0
                             if key == current and report.closest:
                                 self._select(key, report)
-                # If no DHT node stored our announcement, we announce again with the next lookup.
+                # After a successful announcement, schedule its renewal. After a failure, it stays due.
                 if is_stored:
                     self._counters.announces += 1
                     pause_s = ANNOUNCE_INTERVAL_S * (1 - JITTER * self._rng.random())
                     self._renew_at[key] = anyio.current_time() + pause_s
 
     def _select(self, key: Target, report: LookupReport) -> None:
-        """Remember the DHT nodes closest to ``key``, so that we can poll them for new topic members.
+        """Choose the DHT nodes to poll for new members: those closest to the topic's infohash, ``key``.
 
-        If none of these nodes received our last announcement, schedule a new announcement.
+        If none of these nodes stored our last announcement, schedule a new announcement.
         """
         nodes = sorted(report.closest, key=lambda node: key_of(node.node_id) ^ key_of(key))
         is_v6 = nodes[0].addr.is_ipv6

@@ -1,11 +1,13 @@
-"""Dials the addresses that rendezvous found, and passes each responding peer to the topic.
+"""Dials the addresses of possible topic members, and reports their endpoint ids to the topic service.
 
-If rendezvous found an endpoint id instead, we pass the id to the topic without dialling.
+If rendezvous found an id instead of an address, we report the id without dialling.
 
 Two peers behind NATs can connect only if they dial each other within about 30 s, the lifetime of a NAT
-mapping. So we redial an unresponsive address when a lookup returns it again. We redial often at first, and
-then once a minute while we have no neighbour. Once a minute is enough, because a new member's frequent
-redials keep its NAT open to us for 80 s.
+mapping. So peers redial an unresponsive address when a lookup returns it again:
+
+- A new member redials three times, about 15 s apart. This keeps its NAT open for more than a minute.
+- A member that still has no neighbour then redials once a minute. This is often enough to reach any new
+  member while that NAT is open.
 """
 
 from __future__ import annotations
@@ -42,8 +44,7 @@ MAX_WAITING = 64
 # Maximum number of concurrent dials per topic; the peer pool also limits the total over all topics.
 PARALLEL_DIALS = 4
 FIRST_REDIALS = 3
-# After a dial timeout, we wait at least this long before redialling the address, and only a new DHT result
-# triggers the redial. After FIRST_REDIALS redials, the wait grows to LATER_REDIAL_S.
+# Minimum wait between a dial timeout and a redial: short for the first redials, longer afterwards.
 FIRST_REDIAL_S = 15.0
 LATER_REDIAL_S = 55.0
 # We redial one IP address at most this many times every ASK_AGAIN_S seconds, counting all its ports together.
@@ -81,8 +82,7 @@ class CandidateDialer:
         """Create the dialer for one topic.
 
         The dialer calls ``unanswered(is_new)`` after each dial timeout, so that the caller can try to reach
-        the peer through a relay. ``is_new`` is True for a peer's first timeout; we tell peers apart by
-        address.
+        the peer through a relay. ``is_new`` is True if this appears to be the peer's first timeout.
         """
         self._is_isolated = is_isolated
         self._unanswered = unanswered
@@ -104,10 +104,10 @@ class CandidateDialer:
         self._dialling = 0
 
     async def run(self, candidates: AsyncIterator[Candidate]) -> None:
-        """Pass the endpoint id of each candidate to the topic, until cancelled.
+        """Report the endpoint ids of possible topic members, so that gossip can send them a Join.
 
-        If a candidate is an address, we first dial it to learn the id. Neighbours are skipped and retries are
-        rate-limited. Several calls may run concurrently.
+        If a candidate is an address, we first dial it to learn the id. We skip neighbours and rate-limit
+        retries. This method runs until cancelled, and several calls may run concurrently.
         """
         async with anyio.create_task_group() as tasks:
             async for candidate in candidates:
@@ -203,9 +203,9 @@ class CandidateDialer:
         except DialTimeout:  # the announced address is stale, or a NAT drops our packets
             if len(self._silent) >= MAX_REMEMBERED:
                 del self._silent[next(iter(self._silent))]
-            # Guess whether this peer has just joined the topic; if so, ``_unanswered`` triggers a DHT lookup.
-            # A new port at a known IP may just be a known peer behind a symmetric NAT. We spend a lookup on
-            # that doubtful case only if we still need a first neighbour.
+            # When a new peer does not answer, the caller tries to reach it through a relay. Normally only a
+            # new IP counts as a new peer, because a symmetric NAT gives one peer many ports. While we have no
+            # neighbour, a new port counts too.
             is_new = self._is_isolated() or all(other.host != address.host for other in self._silent)
             self._silent[address] = timeouts + 1, anyio.current_time()
             self._unanswered(is_new and not timeouts)

@@ -13,7 +13,7 @@ class RendezvousCounters(Struct):
     lookups: int = 0
     # Number of discovered addresses and endpoint ids that we selected for dialling, excluding redials.
     candidates: int = 0
-    # Number of possible topic members whose endpoint id we learned, from a lookup or from a QUIC handshake.
+    # Number of times that we learned the endpoint id of a possible topic member (a "meeting").
     meetings: int = 0
     # Number of times that the DHT or a custom discovery provider accepted our announcement for a topic.
     announces: int = 0

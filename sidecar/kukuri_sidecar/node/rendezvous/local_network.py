@@ -25,9 +25,9 @@ from kukuri_sidecar.wire.local_record import MAX_TAGS, topic_tag
 # Delay before we probe Rust iroh nodes, which do not advertise their topics by mDNS. A peer that does
 # advertise our topic may appear meanwhile and make the probe unnecessary.
 GUESS_AFTER_S = 2.0
-# Each round sends a gossip Join to this many Rust iroh nodes on the LAN, to learn if they are in the topic.
+# Number of Rust iroh nodes that we probe at a time. A probe is a gossip Join, which only members answer.
 GUESSES = 2
-# While a topic has no neighbour, we send gossip Joins to Rust iroh nodes on the LAN at this interval.
+# Rust iroh nodes do not advertise their topics, so we probe them at this interval while we have no neighbour.
 GUESS_EVERY_S = 10.0
 # Wait this long for a LAN node to answer our gossip Join, including the dial. A node outside the topic never
 # answers.
@@ -68,7 +68,7 @@ class LocalNetworkRendezvous:
             self._topics_changed()
 
     def network_changed(self) -> None:
-        """Forget which iroh nodes were probed, and announce our mDNS record on the new network."""
+        """Restart the search for local topic members, and announce our mDNS record on the new network."""
         self._guessed.clear()
         if self.announcer:
             self.announcer.network_changed()

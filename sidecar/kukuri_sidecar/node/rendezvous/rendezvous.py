@@ -72,10 +72,11 @@ class Rendezvous(Service):
             await anyio.sleep_forever()
 
     def start(self, search: TopicSearch) -> bool:
-        """Start searching for the topic's members with the discovery methods in ``search.plan``.
+        """Start, update or stop the search for a topic's members, according to ``search.plan``.
 
-        Returns False if all these methods need the DHT and the DHT is off. A running search is replaced only
-        if the plan has changed. An empty plan ends the search, and we stop advertising the topic by mDNS.
+        An unchanged plan leaves the search running. An empty plan stops the search, including mDNS.
+
+        Returns False if the plan relies entirely on the DHT and the DHT is off.
         """
         if search.plan.schemes:
             self._nearby.start(search)
@@ -111,7 +112,7 @@ class Rendezvous(Service):
     def disclosed(self) -> dict[TopicId, tuple[Scheme, ...]]:
         """Return the rendezvous schemes that each topic uses, for the privacy report.
 
-        The result includes "provider" only while the application has a custom discovery backend registered.
+        The scheme "provider" is listed only if the application has registered a provider.
         """
         has_providers = bool(self._providers.names("rendezvous"))
         return {
@@ -120,14 +121,14 @@ class Rendezvous(Service):
         }
 
     def configure(self, config: Config) -> None:
-        """Recheck whether to publish our id in the DHT, because the privacy settings may have changed."""
+        """Apply changed privacy settings to the rosters, the lists of topic members in the DHT."""
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:
-        """Announce our topics again after a network change.
+        """Restart all searches if we switched networks, UDP works again or the DHT restarted.
 
-        All searches for topic members restart if we switched networks, UDP works again or the DHT restarted.
-        If only our home relay changed, we just recheck whether to publish our id in the DHT.
+        A new home relay only wakes the rosters. A roster is a DHT item that lists the topic members that have
+        a relay, so we may now need to add ourselves.
         """
         if NetworkChange.HOME_RELAY in change:
             self._wake_rosters()

@@ -34,11 +34,10 @@ from kukuri_sidecar.wire.roster import RosterKeys, members_in, roster_item, rost
 RENEW_S = 3_600.0
 # First pause before retrying a write that no DHT node stored; the pause doubles up to RENEW_S.
 RETRY_MIN_S = 1.0
-# Pauses between reads of the topic's member list in the DHT while we have no neighbour. A peer that cannot
-# dial us adds its id to the list, so that we can dial it by relay. That can take 45 s, so the pauses must add
-# up to more.
+# While we have no neighbour, we reread the topic's member list in the DHT after each of these delays. Their
+# sum must exceed 45 s, because a member may take that long to notice us and add its id to the list.
 REREAD_PAUSES_S = (3.0, 12.0, 45.0)
-# Interval between reads of the topic's member list while we have no neighbour and dials keep timing out.
+# While we have no neighbour and dials keep timing out, we read the member list from the DHT at this interval.
 STILL_SILENT_S = 300.0
 # Rate limit on reads of the topic's member list. A dial timeout triggers a read, and an attacker can cause
 # timeouts by announcing unreachable addresses.
@@ -78,11 +77,11 @@ class Roster:
     def unanswered(self, is_new: bool) -> None:
         """Handle a dial timeout by scheduling a read of the topic's member list in the DHT.
 
-        The list may hold the peer's endpoint id, which lets us dial through a relay. If this is the peer's
-        first timeout (``is_new``), we read the list promptly.
+        We know only the peer's address. To dial through a relay we need its endpoint id, which the list may
+        hold. After a peer's first timeout (``is_new``), we read the list promptly.
         """
-        # Also read the list promptly after losing a neighbour. Newcomers may have reached us through that
-        # neighbour, so we may now need to add our own id.
+        # Also read the list promptly if we have lost a neighbour. The list must name us or one of our
+        # neighbours, so that new members can reach us. If it no longer does, ``meet`` adds our id.
         before, self._last_neighbors = self._last_neighbors, set(self._search.neighbors())
         if is_new or before - self._last_neighbors:
             self._is_read_wanted = True
@@ -92,13 +91,14 @@ class Roster:
         self.wake()
 
     def wake(self) -> None:
-        """Wake the roster task so that it checks whether a read or write is due."""
+        """Wake the background loop, which reads or republishes the topic's member list if that is due."""
         self._news.set()
 
     async def meet(self) -> AsyncGenerator[EndpointId, None]:
         """Keep our id in the topic's member list in the DHT, and yield the other members' ids.
 
-        Dialling by id through a relay is a fallback, so we yield ids only after a direct dial has timed out.
+        The caller first dials members by their announced addresses. We yield ids only after such a dial times
+        out, so that the caller can fall back to a relay.
         """
         while True:
             now = anyio.current_time()

@@ -22,10 +22,7 @@ class Plan:
 
 
 class TopicSearch(Struct, frozen=True):
-    """A request to find a topic's members.
-
-    ``topics`` is the listener that receives the results.
-    """
+    """A request to find a topic's members. The results go to the node's topic service, ``topics``."""
 
     topic_id: TopicId
     plan: Plan

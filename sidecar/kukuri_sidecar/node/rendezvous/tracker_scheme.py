@@ -1,12 +1,12 @@
 """Rendezvous scheme ``tracker``: topic members store signed, encrypted records in the DHT.
 
-The DHT key, called the slot, changes every minute. Each DHT node keeps the first record that it receives for
-a slot. A record lists the ids of its publisher and up to five neighbours. Their addresses must come from
-elsewhere (bootstrap peers, gossip peer data, earlier connections).
+All members write to the same DHT key, called the slot, which changes every minute. Each DHT node keeps the
+first record that it receives for a slot. A record lists the ids of its publisher and up to five neighbours.
+Their addresses must come from elsewhere, such as bootstrap settings, gossip or earlier connections.
 
 The scheme is compatible with the Rust crate distributed-topic-tracker 0.3, with three differences:
 
-- The crate retries a write if other members wrote first. We do not.
+- The crate retries a write if another member has already filled the slot. We do not.
 - The crate polls every 1.5 s while it has no neighbour. We slow down after a minute.
 - The crate uses BEP 44 compare-and-swap. We do not, because all records have the same sequence number.
 """
@@ -49,8 +49,9 @@ from kukuri_sidecar.wire.tracker_record import (
     slot_at,
 )
 
-# The constants below follow distributed-topic-tracker's src/config.rs, unless noted otherwise.
-# We skip publishing our record if this many other topic members have already published in the current minute.
+# Most of the constants below come from src/config.rs of the Rust crate distributed-topic-tracker.
+
+# We do not announce ourselves in the DHT if this many other members have done so in the current minute.
 MAX_SLOT_RECORDS = 5
 GET_TIMEOUT_S = PUT_TIMEOUT_S = 10.0
 PUBLISH_INTERVAL_S, PUBLISH_JITTER_S = 10.0, 50.0
@@ -59,10 +60,10 @@ RETRIES = 3
 RETRY_INTERVAL_S, RETRY_JITTER_S = 5.0, 10.0
 # Pause between DHT reads while the topic has no neighbour.
 POLL_INTERVAL_S = 1.5
-# Pause between DHT reads once POLL_EAGERLY_S has passed. We miss no records at this rate, because each record
+# Pause between DHT reads after a search's first minute. We miss no records at this rate, because each record
 # stays readable for 1-2 minutes.
 LATER_POLL_INTERVAL_S = 8.0
-# A search for topic members polls the DHT every POLL_INTERVAL_S for this long, then slows down.
+# Duration of the fast polling at the start of a search for topic members.
 POLL_EAGERLY_S = 60.0
 # After each DHT read, we try to join the topic through at most this many of the peers found.
 MAX_JOIN_PEERS = 4
@@ -180,7 +181,8 @@ class TrackerScheme:
     async def _publish(self, slot: Slot) -> bool:
         """Write our topic membership record to the DHT; return False if the write needs a retry.
 
-        If another member wrote first, a retry is useless, because DHT nodes keep the first record.
+        All members write to the same key, and each DHT node keeps the first record that it receives. So we do
+        not retry if another member's record is already there.
         """
         record = sign_record(slot, self._identity, self._neighbors(), self._message_hashes())
         randomness = self._rng.getrandbits(8 * SEAL_RANDOM_BYTES).to_bytes(SEAL_RANDOM_BYTES, "big")

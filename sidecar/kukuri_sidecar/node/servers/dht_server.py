@@ -32,7 +32,7 @@ from kukuri_sidecar.wire.pasted import clean_address
 
 MAX_NODES = 4_096  # Each node needs a socket, and a process has a limited number of file descriptors.
 MAX_DELAY_MS = 10_000
-NAMED_NODES = 8  # At most this many node addresses are printed, which is enough to bootstrap from.
+NAMED_NODES = 8  # We print at most this many node addresses, which is enough for bootstrapping.
 PARALLEL_JOINS = 16  # This many nodes join at a time; more would be no faster, as joining is CPU-bound.
 # A new node bootstraps from this many nodes closest to its id, plus the same number of random nodes.
 FIRST_CONTACTS = 8
@@ -50,8 +50,8 @@ LOCAL = DhtCoreConfig(
     host_per_10_s=10_000,
     serve_bytes_per_s=1e8,
     host_queries_per_10_s=100_000,
-    # Relax the anti-amplification limit, since spoofing is no threat on a local network. Read-only DHT
-    # clients ignore the pings that validate their address, so some would otherwise never get a large answer.
+    # Allow large answers to unvalidated addresses, since spoofing is no threat on a local network. Read-only
+    # DHT clients need this, because they ignore our address validation pings.
     amplification=20.0,
 )
 
@@ -128,7 +128,7 @@ class DhtServer:
             self._close()
 
     async def _form(self, tasks: TaskGroup) -> None:
-        """Start the nodes. Each new node bootstraps from its closest running nodes and some random ones."""
+        """Start the nodes. Each bootstraps from the running nodes with the closest ids, plus random ones."""
         slots = anyio.CapacityLimiter(PARALLEL_JOINS)
         known: list[NodeInfo] = []
         async with anyio.create_task_group() as joins:
@@ -167,8 +167,8 @@ class DhtServer:
     def _place(self, index: int) -> SocketAddr:
         """Return the bind address of node ``index``.
 
-        Node 0 uses the configured address. On loopback, the other nodes are spread over many /24 subnets if
-        possible.
+        Node 0 uses the configured address. On loopback, we spread the other nodes over many /24 subnets if
+        the OS allows it. Parts of the DHT code count a whole /24 as one host.
         """
         bind = self._options.bind
         if index == 0:

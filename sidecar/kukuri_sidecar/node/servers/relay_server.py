@@ -41,9 +41,10 @@ MIN_BYTES_PER_S = MAX_FRAME_BYTES
 class RelayOptions(Struct, frozen=True):
     """Options of ``serve relay``. ``bytes_per_s`` limits what each client may send; 0 disables the limit.
 
-    ``urls`` lists this relay's canonical URLs. In relay protocol version 3, a client's login is valid only
-    for the URL that the client dialled. This stops a malicious relay from forwarding the login to us and
-    posing as the client. We cannot take our URL from the Host header, because the attacker controls it.
+    ``urls`` lists this relay's canonical URLs. In relay protocol version 3, a client's login is bound to the
+    URL that it dialled, and we accept only logins for one of ``urls``. This stops a malicious relay from
+    forwarding a login to us and posing as the client. We cannot take our URL from the Host header, because
+    the attacker controls that header.
     """
 
     bind: SocketAddr

@@ -109,8 +109,8 @@ def _decode(data: bytes, type_: type[_FileT]) -> _FileT | None:
 def choose(seed: bytes | None, profile: Profile | None) -> tuple[SecretKey, Origin]:
     """Return the node's secret key and where it came from.
 
-    Use ``seed`` if given, then the profile's key (blocking I/O), and otherwise a new ephemeral key. The seed
-    is never written to disk, because the application stores it in its own keychain.
+    In order of preference, we use ``seed``, the profile's key (blocking I/O), or a new ephemeral key. We
+    never write the seed to disk, because the application stores it in its own keychain.
     """
     if seed is not None:
         return SecretKey(seed), "host"

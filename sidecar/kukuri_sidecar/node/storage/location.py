@@ -11,8 +11,8 @@ from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.wire.hashes import content_hash
 
-# In release 0.1.0, all applications shared one profile folder. An application now claims that folder by
-# creating an empty file whose name starts with this prefix.
+# Prefix of the marker file that names a profile folder's owner. In release 0.1.0, all applications shared one
+# folder. After an upgrade, the first application to start keeps that folder, and the others get new folders.
 OWNER_PREFIX = "owner-"
 # Matches the file names expected in a profile folder: our own files, their backups, and OS metadata files.
 _EXPECTED_FILE = (
@@ -40,8 +40,8 @@ def folder_name(client_name: str) -> str:
 def open_default(client_name: str, *, has_key: bool) -> Profile | None:
     """Open the application's default profile folder. Blocks; raises ProfileInUse or StorageError.
 
-    ``has_key`` means that the application supplies its own secret key. In that case we create no folder: we
-    return the folder that kukuri-sidecar 0.1.0 created for the application, or None.
+    An application that supplies its own secret key (``has_key``) normally gets no folder, so we return None.
+    But release 0.1.0 did create a folder for such applications, and we keep using that folder if it exists.
     """
     legacy, name = legacy_folder(), folder_name(client_name)
     own = legacy.with_name("kukuri-sidecar-apps") / name
@@ -76,8 +76,9 @@ def why_no_profile(folder: Path) -> str | None:
 def _may_use(legacy: Path, client_name: str, has_key: bool) -> bool:
     """Return whether the application may use ``legacy``, the profile folder of kukuri-sidecar 0.1.0.
 
-    If the folder has an owner marker file, the marker must name this application. If it has no marker, we
-    guess the owner from the other files. ``has_key`` means that the application supplies its own secret key.
+    If the folder has an owner marker file, the marker must name this application. Without a marker, we guess
+    the owner from the other files. For example, a folder with a key file cannot belong to an application that
+    supplies its own key (``has_key``).
     """
     files = _file_names(legacy)
     if owners := [name for name in files if name.startswith(OWNER_PREFIX)]:

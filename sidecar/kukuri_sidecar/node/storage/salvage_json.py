@@ -25,7 +25,7 @@ def salvage_json(data: bytes, type_: type[Struct]) -> dict[str, object]:
 
 
 def _intact_members(match: re.Match[str]) -> str:
-    """Rebuild a topic's list of member ids, so that a damaged id does not invalidate the topic."""
+    """Drop the damaged ids from a ``members`` array, so that the rest of the saved topic can be loaded."""
     return match[1] + json.dumps(re.findall('"([0-9a-f]{64})"', match[2]))
 
 
@@ -43,10 +43,11 @@ def _fields(text: str, type_: type[Struct]) -> dict[str, object]:
 
 def _entries(text: str, type_: type[Struct]) -> list[object]:
     fields = msgspec.structs.fields(type_)
-    # We can recover a damaged JSON object by parsing each field separately. This is safe only if all fields
-    # are required, because a damaged optional field would silently revert to its default.
+    # If an object's last field is a list, parse each field separately, so that we can skip damaged list
+    # items. This is unsafe if any field is optional, because a damaged value would silently become the
+    # default.
     may_reassemble = all(field.required for field in fields) and get_origin(fields[-1].type) is Entries
-    # A stray "}" can end a JSON object too early. This pattern detects the object's leftover keys.
+    # A stray "}" can cut an object short, as in {"a": 1}, "b": 2}. This pattern then matches the key "b".
     continuation = re.compile(r'[^"{]*"(' + "|".join(field.name for field in fields[1:]) + ')"')
     entries: list[object] = []
     for part in re.split(rf'(?=\{{\s*"{fields[0].name}")', text)[1:]:

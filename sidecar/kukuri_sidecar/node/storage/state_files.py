@@ -1,6 +1,7 @@
 """The small JSON files that keep the node's state between runs.
 
-Only their owner can read the files, because they contain topic secrets. The secret key is stored elsewhere.
+The files contain topic secrets, so other users may not read them. The module ``identity`` stores the node's
+Ed25519 key separately.
 
 We treat the files as caches: we skip a damaged entry and replace an unreadable file. In both cases we warn
 and keep the original as ``*.corrupt``. We preserve fields written by newer versions.
@@ -77,8 +78,8 @@ class StateFiles:
     def save(self, name: str, file: Struct) -> None:
         """Write the struct ``file`` to the JSON file ``name``, unless unchanged. Raises StorageError."""
         if name not in self._written:
-            # Read the existing file first, so that a damaged file is backed up before we overwrite it.
-            # Start-up normally makes that backup, but it may have failed or skipped the file.
+            # We have not loaded this file yet. Check it for damage now, because we must back up a damaged
+            # file before we overwrite it.
             try:
                 self._read(name, type(file))
             except _UNREADABLE:

@@ -15,8 +15,8 @@ Json: TypeAlias = Any  # any JSON value
 def strangers(raw: Json, known: object) -> dict[str, Json]:
     """Return the fields that were ignored when the JSON object ``raw`` was decoded into ``known``.
 
-    A nested struct's unknown fields are stored at ``result[field]``. A list item's unknown fields are stored
-    at ``result[field][item id]``.
+    A nested struct's ignored fields go to ``result[field]``. A list item's ignored fields go to
+    ``result[field][id]``, where ``id`` is the value of the item's first field.
     """
     if not isinstance(known, msgspec.Struct) or not isinstance(raw, dict):
         return {}
@@ -34,9 +34,9 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
 
 
 def with_strangers(value: Json, found: dict[str, Json]) -> Json:
-    """Return a copy of the JSON ``value`` with its unknown fields restored.
+    """Return a copy of the JSON ``value`` with the unknown fields in ``found`` merged back in.
 
-    The argument ``found`` holds the fields that decoding skipped. Fields of deleted list items are dropped.
+    If ``found`` has fields for a list item that is not in ``value``, we ignore those fields.
     """
     if isinstance(value, list):
         return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]

@@ -122,7 +122,8 @@ class Deliveries:
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
         """Deliver a verified message that we fetched from a neighbour's message history.
 
-        Skip the message if gossip already delivered it while our own history was disabled.
+        The caller detects duplicates by checking our own history. That check misses messages that we
+        delivered before history was enabled, so we skip those here.
         """
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)

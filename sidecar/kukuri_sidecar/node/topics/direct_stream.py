@@ -1,4 +1,4 @@
-"""The interface through which direct messages share the gossip connections."""
+"""The interface for direct (one-to-one) messages, which use an extra stream on a gossip connection."""
 
 from __future__ import annotations
 

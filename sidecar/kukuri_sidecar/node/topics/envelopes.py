@@ -31,8 +31,8 @@ class Mode(StrEnum):
     """Whether a topic signs outgoing messages and verifies incoming messages."""
 
     RAW = "raw"  # Payloads are published and delivered unchanged.
-    # We sign a payload only if it repeats a recent one. Signing adds a sequence number, so peers do not drop
-    # the repeat as a duplicate. We verify and unwrap any signed message that we receive.
+    # We sign only payloads that repeat a recent payload. Gossip drops messages with identical bytes, and
+    # signing adds a sequence number that makes them differ. We verify and unwrap signed messages on receipt.
     AUTO = "auto"
     SIGNED = "signed"  # We sign every payload, and we deliver and forward only signed messages.
 
@@ -74,8 +74,8 @@ class Envelopes:
         self._secret = secret
         self._wall_ms = wall_ms
         first = rng.getrandbits(32)
-        # A session id identifies one series of sequence numbers. Broadcasts and neighbours-only messages use
-        # separate series, or else peers that receive only our broadcasts would see gaps.
+        # A session id identifies one series of sequence numbers. Messages sent only to our neighbours have
+        # their own series. Other peers never get these messages and would see gaps in a shared series.
         self._sessions = (first, first ^ 1)
         self._next_seq: dict[tuple[TopicId, int], int] = {}
         self._windows: ReplayWindows[tuple[TopicId, EndpointId, int]] = ReplayWindows()
@@ -101,8 +101,8 @@ class Envelopes:
     def open(self, topic_id: TopicId, mode: Mode, content: bytes, now: float) -> OpenedEnvelope | Flaw:
         """Validate a received message and return its payload, or the reason for rejecting it.
 
-        If a message looks signed but is invalid, we never fall back to delivering it as unsigned: the
-        application might take it for authentic. ``Mode.RAW`` skips all checks.
+        We reject an invalid signed message even if the topic allows unsigned messages, because it may be a
+        forgery. ``Mode.RAW`` skips all checks.
 
         Cheap checks run first, and only valid messages enter the replay window.
         """

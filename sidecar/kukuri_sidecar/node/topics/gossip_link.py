@@ -1,6 +1,6 @@
 """One QUIC connection used for gossip, with one unidirectional stream per topic and direction.
 
-It splits streams into frames and bounds what is queued; the meaning of a frame is ``topics.swarm``'s concern.
+This module splits streams into frames and limits the queues. The module ``swarm`` interprets the frames.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ from kukuri_sidecar.wire.gossip_messages import (
 )
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-# We drop outgoing gossip payloads while a connection has more than this many bytes queued or unacknowledged.
+# Per-connection limit on queued and unacknowledged bytes. Above it, we drop new payloads for that peer.
 MAX_BACKLOG_BYTES = 512 * 1024
-# We buffer up to this many frames from a rate-limited peer, enough for a full flow control window.
+# We buffer up to this many frames from a throttled peer. The peer keeps sending until its flow control credit
+# runs out, and the buffer must hold those frames.
 MAX_EARLY_FRAMES = 16_384
 BAD_FRAME_CODE = 1
 # iroh-gossip closes connections with this reason phrase and error code 0.
@@ -70,21 +71,22 @@ class LinkOwner(Protocol):
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
         """Called when the peer has ended its last stream.
 
-        ``is_polite`` is True if the peer sent a Disconnect first. Streams that end without a Disconnect
-        suggest that the peer's send loop has died, as iroh-gossip's does on an oversize message.
+        ``is_polite`` is True if the peer sent a Disconnect first. If it did not, its send loop may have died.
+        For example, an oversize message kills the send loop of iroh-gossip.
         """
 
     def link_progressed(self, link: GossipLink) -> None:
         """Called when the peer acknowledges stream data, so the link's send backlog may have shrunk."""
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """Handle the end of the connection; called exactly once."""
+        """Called exactly once, when the link's QUIC connection has closed."""
 
 
 class Haste(Struct):
     """Counts the frames that a peer sent while over its rate limit, to detect flooding.
 
-    ``since`` is the start time of the count. Frames that carry other authors' messages do not count.
+    ``since`` is the start time of the count. Forwarded messages do not count, because the peer is not their
+    author.
     """
 
     since: float = -inf
@@ -159,13 +161,13 @@ class GossipLink:
         self._batches: dict[TopicId, _FrameBatch] = {}
         # Sent messages that await a QUIC ACK, as (stream id, end offset of the write, receipt to update).
         self._unacked: list[tuple[int, int, Receipt]] = []
-        # Limit on queued and unacknowledged bytes. When we first write to a topic, the limit grows to at
-        # least MAX_BACKLOG_BYTES plus the topic's maximum message size.
+        # Limit on queued and unacknowledged bytes. ``_write`` adds room for one message of maximum size, so
+        # that a single large message cannot exceed the limit.
         self._max_backlog_bytes = MAX_BACKLOG_BYTES
         # Cached count of unacknowledged bytes, refreshed when we queue the first frame after a flush.
         self._backlog_bytes = 0
         self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
-        # We may write this many more bytes to QUIC. Further payloads are queued until bandwidth is free.
+        # Bytes left in the send window; ``inf`` means no limit. While the value is negative, payloads wait.
         self._window_bytes: float = inf
         self._reading: int | None = None
 
@@ -183,11 +185,11 @@ class GossipLink:
     ) -> None:
         """Queue one frame for the next ``flush``.
 
-        While bandwidth is short, payloads wait and control frames overtake them. Our own payloads go before
-        other peers' payloads. If too many bytes are queued or unacknowledged, we drop payloads.
-
         ``passed_on`` is (message id, hop count) of a forwarded payload. ``is_last`` ends the stream after
         this frame. ``receipts`` are notified when the peer acknowledges the frame.
+
+        When bandwidth is short, control frames go first, then payloads that we published, then forwarded
+        payloads. When the backlog is full, a new payload may be dropped.
         """
         if not self._batches:
             self._look()
@@ -262,7 +264,7 @@ class GossipLink:
         self.is_finishing = True
 
     def finish_topic(self, topic_id: TopicId) -> None:
-        """End our stream for a topic; the topic's next message opens a new stream."""
+        """End our stream for a topic. If we send on the topic again, we open a new stream."""
         if self.held.size:
             self._put_held(topic_id)
             self.flush(anyio.current_time())
@@ -272,7 +274,7 @@ class GossipLink:
 
     @property
     def is_behind(self) -> bool:
-        """Return whether publishing should slow down: the backlog is full or our payloads wait too long."""
+        """Return whether this link is congested, so that the application should publish more slowly."""
         if self.slow_since is not None or (self._batches and self._room_bytes < 0):
             return True
         if not self.held.size:
@@ -442,11 +444,12 @@ class GossipLink:
                 return
 
     def progressed(self, connection: Connection) -> None:
-        """Handle a QUIC ACK: update the send window, mark messages as acknowledged, and resume sending."""
+        """Handle a QUIC ACK: update the send window and the delivery receipts, then resume sending."""
         if self._watched is not None:
             stream_id, offset = self._watched
-            # ``acked`` may never reach ``offset``, because it returns 0 for streams that ended long ago. To
-            # avoid a stall, also reopen a closed send window once all our data is acknowledged.
+            # We pause sending (``limit`` is 0) while the ACK for ``offset`` is overdue. Resume when that ACK
+            # arrives or the backlog is empty. The second test is needed because ``acked`` returns 0 for
+            # streams that ended long ago.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
                 self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)

@@ -11,7 +11,7 @@ from msgspec import Struct
 from kukuri_sidecar.node.topics.publish_queue import Receipt
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
-# A forwarded payload is dropped after waiting this long; the peer can get it elsewhere or request it.
+# If we cannot forward a payload within this time, we drop it. The peer can get it elsewhere or request it.
 MAX_PASSING_WAIT_S = 2.0
 # We tell the application to slow down once a payload that it published has waited this long. The value is
 # well above 1 s, because a busy CPU alone can cause a 1 s delay.
@@ -42,7 +42,10 @@ _Queues = dict[TopicId, deque[HeldPayload]]
 
 
 class HeldPayloads:
-    """One FIFO of unsent payloads per topic. The caller must limit ``size``, the total in bytes."""
+    """Queues unsent payloads. Each topic has two FIFOs: payloads that we published, and payloads to forward.
+
+    The caller must limit ``size``, the total in bytes.
+    """
 
     __slots__ = ("_counters", "_own", "_passing", "dropped", "size")
 
@@ -83,7 +86,7 @@ class HeldPayloads:
         return list(own)
 
     def make_room(self, size: int) -> int:
-        """Try to free ``size`` bytes by dropping other peers' payloads; return the number of bytes freed."""
+        """Try to free ``size`` bytes by dropping payloads that await forwarding; return the bytes freed."""
         before = self.size
         while self._passing and before - self.size < size:
             self._drop(self._next(self._passing))

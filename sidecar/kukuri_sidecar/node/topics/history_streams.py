@@ -27,7 +27,7 @@ BUSY_BYTES = 32 * 1024
 
 
 class HistoryListener(Protocol):
-    """Receives the history offers and frames that peers send. Its methods are called on the event loop."""
+    """The callbacks for exchanging past messages with peers. They are called on the event loop."""
 
     def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Handle a peer's announcement that it can supply the topic's past messages."""

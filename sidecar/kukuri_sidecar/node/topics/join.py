@@ -16,14 +16,14 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 # Each topic remembers this many peers to join through: 64 bootstrap peers plus 64 discovered peers.
 MAX_CANDIDATES = 128
-# Each attempt to join a topic sends a gossip Join to this many peers.
+# Number of peers that get a gossip Join in each attempt to join a topic.
 CANDIDATES_PER_ATTEMPT = 4
-# A join attempt needs a timeout, because a Rust node that is not in the topic never answers a Join.
+# A join attempt needs a timeout, because a Rust iroh node that is not in the topic never answers a Join.
 ATTEMPT_TIMEOUT_S = 5.0
 RETRY_MIN_S = 1.0
 RETRY_MAX_S = 64.0
-# We try to join a topic immediately when we discover a possible member or lose our last neighbour. Remote
-# peers can cause both events, so these attempts are rate-limited.
+# Rate limit on unscheduled join attempts. We make such an attempt when we discover a possible member or lose
+# our last neighbour, and remote peers can cause both events.
 HURRY_PER_S = 1.0
 # Burst size of the rate limit on immediate join attempts.
 HURRY_BURST = 4.0
@@ -36,8 +36,10 @@ class JoinSupervisor:
     otherwise. Call ``on_deadline`` at ``deadline``. Times are monotonic seconds.
 
     Each attempt sends a Join to a few candidates. It fails after 5 s, or as soon as all of them prove
-    unreachable. We retry with exponential backoff. An additional candidate gets a Join immediately but does
-    not reset the backoff. Otherwise an attacker could control our retries by announcing fake peers.
+    unreachable. We retry with exponential backoff.
+
+    A newly discovered candidate gets a Join immediately. The backoff continues unchanged, so an attacker
+    cannot reset it by announcing fake peers.
     """
 
     def __init__(self, own_id: EndpointId, rng: Rng) -> None:
@@ -79,9 +81,10 @@ class JoinSupervisor:
     def add(self, candidates: Iterable[EndpointId], now: float, *, by_host: bool = False) -> list[EndpointId]:
         """Add peers to the set of join candidates, and return those that are new.
 
-        If the topic has no neighbour, new candidates get a Join immediately. ``by_host`` marks peers that the
-        application supplied, which get a Join even if they are not new. When the set is full, we keep these
-        peers in preference to discovered peers.
+        If the topic has no neighbour, new candidates get a Join immediately.
+
+        ``by_host`` marks the application's bootstrap peers, which get a Join even if they are not new. A full
+        set evicts discovered peers before bootstrap peers.
         """
         had_none = not self._candidates
         fresh = []
@@ -119,7 +122,7 @@ class JoinSupervisor:
         self.state = TopicState.JOINED
 
     def neighbor_down(self, peer: EndpointId, now: float) -> None:
-        """Record the loss of a neighbour; if none is left, schedule an immediate join attempt."""
+        """Record the loss of a neighbour. If none is left, rejoin as soon as the rate limit allows."""
         self.neighbors.discard(peer)
         if not self.neighbors and self.state is TopicState.JOINED:
             self.state = TopicState.ISOLATED
@@ -147,7 +150,7 @@ class JoinSupervisor:
                 group.discard(peer)
 
     def on_deadline(self, now: float) -> list[EndpointId]:
-        """Advance the schedule and return the candidates that should get a Join now, if any."""
+        """Handle the join timer, and return the peers to which the caller must now send a gossip Join."""
         if now < self.deadline:
             return []
         is_due = now >= self._until

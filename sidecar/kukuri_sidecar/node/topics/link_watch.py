@@ -22,7 +22,7 @@ ANSWER_S = 5.0
 # After closing a broken connection, we wait this long before sending the peer a new gossip Join. The peer
 # must see the close first.
 AGAIN_S = 0.5
-SLOW_TIMEOUT_S = 30.0  # A peer is disconnected if our send backlog to it stays full for this long.
+SLOW_TIMEOUT_S = 30.0  # We disconnect a slow peer after the send backlog has been full for this long.
 
 
 class Neighborhood(Protocol):
@@ -47,10 +47,11 @@ class LinkWatch:
         self._swarm = swarm
 
     def quiet(self, link: GossipLink) -> None:
-        """Close the connection if the peer has no open stream after ``MUTE_TIMEOUT_S``.
+        """Close the connection after ``MUTE_TIMEOUT_S`` if the peer no longer uses it.
 
-        If both sides have moved to a newer connection, close this one once it is idle, even with open
-        streams. A Rust iroh node never ends the streams of an old connection.
+        Normally, a connection is unused if the peer has no open stream on it. But Rust iroh leaves its
+        streams open when it moves to a newer connection. So we close a replaced connection once data stops
+        arriving.
         """
 
         def judge(now: float) -> None:
@@ -62,7 +63,8 @@ class LinkWatch:
                 return
             if self._links.is_spare(link):
                 link.connection.close(0, "superseded")
-            # Reconnect only if the peer has no second connection on which it could be sending.
+            # The peer has stopped sending here. Unless it has another connection to us, assume that its send
+            # loop has died, and reconnect.
             elif not self._links.spares(link.peer):
                 self._start_over(link.peer, "send half lost")
 
@@ -71,10 +73,11 @@ class LinkWatch:
     def probe_when_silent(self, peer: EndpointId, since: float) -> None:
         """Probe a neighbour that stays silent after ``since``, and reconnect if it does not answer.
 
+        The probe is a HyParView Shuffle with TTL 0, which every healthy node answers.
+
         This works around a bug in Rust iroh: an oversize message kills the node's send loop. The node keeps
-        its streams open and still acknowledges our data, so silence is the only symptom. The probe is a
-        HyParView Shuffle with TTL 0, which every node answers. Peers that run our implementation need no
-        probe.
+        its streams open and still acknowledges our data, so silence is the only symptom. Peers that run our
+        implementation need no probe.
         """
 
         def ask(now: float) -> None:
@@ -98,7 +101,7 @@ class LinkWatch:
         self._timer_queue.set(("silence", peer), since + SILENCE_S, ask)
 
     def slow(self, link: GossipLink, since: float) -> None:
-        """Close the link if its send backlog stays over the limit for ``SLOW_TIMEOUT_S`` after ``since``."""
+        """Close the link if its send backlog stays full until ``since + SLOW_TIMEOUT_S``."""
 
         def judge(now: float) -> None:
             if link.slow_since is None:
@@ -111,7 +114,7 @@ class LinkWatch:
         self._timer_queue.set(("slow", link), since + SLOW_TIMEOUT_S, judge)
 
     def closed(self, link: GossipLink) -> None:
-        """Cancel the timers of a closed link. The caller must first remove it from ``Links``."""
+        """Cancel the timers of a closed link. Call this after the link has been removed from ``_links``."""
         self._timer_queue.cancel(("quiet", link))
         self._timer_queue.cancel(("slow", link))
         if not self._links.of(link.peer):

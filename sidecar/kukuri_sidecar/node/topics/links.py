@@ -49,7 +49,7 @@ class Links:
         return link in self._spares.get(link.peer, ())
 
     def is_outdated(self, link: GossipLink) -> bool:
-        """Return True if both sides now send on a newer connection than this link's."""
+        """Return whether both we and the peer have switched from ``link`` to a newer link."""
         written = self._written.get(link.peer)
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 

@@ -16,10 +16,10 @@ from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, MAX_AHEAD_MS, Mode
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
-MAX_QUEUED_MESSAGES = 64  # Limit on messages that wait for a neighbour, per topic.
+MAX_QUEUED_MESSAGES = 64  # A topic with no neighbours queues at most this many outgoing messages.
 MAX_OPEN_RECEIPTS = 1024  # Limit on published messages that await acknowledgement, over all topics.
-# We wait this long for a message to be acknowledged. The message then leaves our gossip cache, so neighbours
-# can no longer fetch it.
+# Timeout for a message's acknowledgements. Waiting longer is useless, because our gossip cache keeps the
+# message only this long.
 RECEIPT_TIMEOUT_S = 30.0
 # We report a message as ``acked`` once this many neighbours, or all its recipients, have acknowledged it.
 CONFIRM_NEIGHBORS = 2
@@ -47,9 +47,9 @@ def signed_at_ms(mode: Mode, content: bytes) -> int | None:
 class Receipt(Struct, eq=False):
     """Counts the neighbours whose QUIC stack has acknowledged one message.
 
-    ``signed_ms`` is the message's timestamp, or None if the message is unsigned. From each neighbour's clock,
-    we predict whether it will reject that timestamp. If so, its ACK counts in ``refused_by`` instead of
-    ``acked_by``.
+    Peers reject a signed message whose timestamp is too far from their own clock. If we expect a neighbour to
+    do so, we count its ACK in ``refused_by`` instead of ``acked_by``. ``signed_ms`` is the timestamp, or None
+    if the message is unsigned.
     """
 
     on_change: Callable[[Receipt], None]
@@ -154,9 +154,10 @@ class Queue:
 
 
 class Receipts:
-    """Reports each tracked message as ``acked``, ``refused`` or ``expired``.
+    """Tracks published messages and reports each outcome to the application.
 
-    A message that is published twice has two receipts and causes two events.
+    The outcome is ``acked``, ``refused`` (our neighbours reject the message's timestamp) or ``expired``
+    (timeout). A message that is published twice is reported twice.
     """
 
     def __init__(self, timer_queue: TimerQueue, emit: Emit, clocks: PeerClocks) -> None:

@@ -27,9 +27,10 @@ BEHIND_RETRY_MS = 100
 class Published(Struct, frozen=True):
     """The result of publishing a message.
 
-    ``accepted`` means that the message was broadcast and at least one neighbour was not congested. The field
-    ``neighbors`` counts these uncongested peers. ``queued`` means that we hold the message until the topic
-    has a neighbour.
+    ``state`` is "accepted" if we broadcast the message, or "queued" if we hold it until the topic has a
+    neighbour.
+
+    ``neighbors`` is the number of uncongested neighbours, which is at least 1 for an accepted message.
     """
 
     message_id: MessageId
@@ -107,13 +108,13 @@ class Publisher:
         # All checks must come before signing, which uses up a sequence number. If we failed after signing,
         # receivers would wait for the missing number.
         content = payload
-        # Signing adds a sequence number, so peers do not drop a repeated payload as a duplicate. If the
-        # repeat must be queued, ``send_queue`` signs it later, so that its timestamp is fresh.
+        # Even in an unsigned topic, we sign a duplicate payload. Signing adds a sequence number, so peers do
+        # not drop it. If it must wait for a neighbour, ``send_queue`` signs it later with a fresh timestamp.
         if is_signed or (is_repeat and topic.join.neighbors):
             content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
             name = message_id(content)
         if topic.join.neighbors:
-            # The limit on unacknowledged messages was checked above, so ``promised=True`` skips that check.
+            # ``promised=True`` means that we have already called ``require_room``.
             if confirm:
                 self._receipts.open(topic.topic_id, name, signed_at_ms(topic.mode, content), promised=True)
             self._broadcast(topic, name, content, neighbors_only=neighbors_only)
@@ -128,7 +129,8 @@ class Publisher:
     def send_queue(self, topic: JoinedTopic, now: float) -> None:
         """Send the messages that were queued while the topic had no neighbour.
 
-        We sign repeated payloads here, which changes their message id (a hash of the bytes sent). The
+        If the application published the same bytes twice, peers would drop the second copy. So we wrap that
+        copy in a signed envelope, whose sequence number makes it unique. This changes its message id, but the
         ``topic.published`` event still uses the id that ``publish`` returned.
         """
         if not topic.queue:
@@ -177,9 +179,9 @@ class Publisher:
 
 
 def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
-    """Return advice for the DuplicateMessage error, or None if we can send the repeated payload.
+    """Check whether we can make a duplicate payload unique by wrapping it in a signed envelope.
 
-    To send a repeat, we must wrap it in a signed envelope, whose sequence number makes it unique.
+    Return None if we can. If we cannot, return advice to include in the DuplicateMessage error.
     """
     if topic.mode is not Mode.AUTO:
         return "add a counter to the payload, or join in mode signed"

@@ -6,8 +6,10 @@ import math
 
 from kukuri_sidecar.proto.buckets import TokenBucket
 
-SLACK = 1.25  # Headroom on the receive limit, so that we never throttle a publisher with default settings.
-# Sets the batch size for received frames: a limit of 1,000 messages per second gives batches of up to 100.
+# Headroom on the receive limit. The default publish and receive limits are equal, and we must not throttle a
+# peer that publishes at full rate.
+SLACK = 1.25
+# We process received frames in batches. A batch holds at most this fraction of the per-second message limit.
 PORTION = 0.1
 PORTION_S = 1.0  # While we throttle a peer, we grant it some flow control credit at this interval.
 
@@ -30,9 +32,10 @@ class ReceiveRateLimit:
         self._bytes = TokenBucket(bytes_per_s, bytes_per_s)
 
     def take(self, now: float, stream_id: int, messages: int, size: int, least_s: float = 0.0) -> float:
-        """Count received data; return the seconds to withhold its flow control credit, usually 0.
+        """Count received data against the limits, and return a delay in seconds (usually 0).
 
-        ``least_s`` is the minimum wait, imposed by the node's download cap.
+        The caller must wait that long before it grants more flow control credit. ``least_s`` is the minimum
+        delay, imposed by the node's download cap.
         """
         wait_s = max(self._messages.charge(now, messages), self._bytes.charge(now, size), least_s)
         if wait_s:

@@ -12,7 +12,7 @@ MAX_KEPT_ENVELOPE_BYTES = 256 * 1024
 
 
 class Recorder(Protocol):
-    """Stores the past messages of one signed topic. Its methods are called on the event loop."""
+    """Stores one topic's past messages, which must be signed. Its methods are called on the event loop."""
 
     @property
     def limits(self) -> HistoryLimits:

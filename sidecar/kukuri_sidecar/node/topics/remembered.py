@@ -26,8 +26,7 @@ class RememberedPlan(Struct, frozen=True):
 
     schemes: Annotated[list[Scheme], Meta(max_length=3)]
     secret_b64: Annotated[bytes, Meta(min_length=1, max_length=256)] | None = None
-    # Older versions reject more than two entries in ``schemes``, so we save the third entry here. When
-    # loading, we also accept three entries in ``schemes``.
+    # Older versions reject more than two entries in ``schemes``, so we save the third entry here.
     third_scheme: Scheme | None = None
 
     def __repr__(self) -> str:

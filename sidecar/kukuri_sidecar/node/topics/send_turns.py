@@ -8,11 +8,12 @@ from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.gossip_link import GossipLink
 
-LEAST_TURN_S = 0.01  # Minimum timer delay, so that each wake-up sends several packets instead of one.
+# We wait at least this long for upload bandwidth, so that we can then send several packets instead of one.
+LEAST_TURN_S = 0.01
 
 
 class SendTurns:
-    """Round-robin queue of the links that the upload cap blocks; each link sends one payload per turn."""
+    """Round-robin queue of links that wait for upload bandwidth. Each link sends one payload per turn."""
 
     def __init__(self, bandwidth: Bandwidth, timer_queue: TimerQueue) -> None:
         self._bandwidth = bandwidth
@@ -20,7 +21,7 @@ class SendTurns:
         self._links: dict[GossipLink, None] = {}
 
     def wait(self, link: GossipLink) -> None:
-        """Queue the link to send in round-robin order once the upload cap allows."""
+        """Add ``link`` to the queue of links that wait for upload bandwidth."""
         if not self._links:
             now = anyio.current_time()
             wait_s = max(LEAST_TURN_S, self._bandwidth.up_wait_s(now))
@@ -37,7 +38,7 @@ class SendTurns:
         while links and not self._bandwidth.up_wait_s(now):
             link = next(iter(links))
             del links[link]
-            # Requeue the link only if it could send a payload and has more waiting.
+            # Requeue the link only if it sent a payload and has more waiting.
             if link.release(now, most=1) and link.held.size:
                 links[link] = None
         for link in links:

@@ -86,13 +86,13 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 # Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
 FINISH_TIMEOUT_S = 5.0
-# A peer is flooding if it sends more than this multiple of its nominal message rate. We throttle peers at
-# 1.25 times that rate, so a threshold of 1.25 or more would never trigger.
+# A peer is flooding if its rate exceeds ``messages_per_s_per_peer`` by this factor. Keep the factor below
+# 1.25, because throttling holds every peer to 1.25 times the limit.
 FLOOD = 1.1
-# Minimum interval between flood checks. A throttled peer sends a burst about once a second. The interval is a
-# little shorter, so that a burst that arrives slightly early still triggers a check.
+# Minimum interval between flood checks, which run when frames arrive. A throttled peer gets flow control
+# credit once a second and then sends a burst. A value just under 1 s lets us check every burst.
 HASTE_S = 0.9
-# We read at most this many peers from a membership message. iroh-gossip lists 8 in a Shuffle.
+# We use at most this many entries of a HyParView message's peer list. iroh-gossip sends 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
 
 
@@ -102,7 +102,7 @@ class SwarmCounters(Struct):
     frames_in: int = 0
     frames_out: int = 0
     undecodable: int = 0  # Counts the frames and peer address records that could not be decoded.
-    invalid_ids: int = 0  # Counts the ids in membership messages that are not valid Ed25519 keys.
+    invalid_ids: int = 0  # Counts the invalid endpoint ids (Ed25519 keys) in received HyParView messages.
     slowed: int = 0  # Counts how often we delayed a peer's flow control credit.
     oversize: int = 0  # Counts the outgoing messages dropped for exceeding the frame size limit.
     undelivered: int = 0  # Counts frames dropped because the peer was unreachable or too slow.
@@ -339,18 +339,18 @@ class Swarm:
                 self._peers.reputation.report(link.peer, Fault.FLOOD)
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Throttle a peer that exceeds its rate by delaying the return of its flow control credit."""
+        """Throttle the peer: set a timer, and grant no more flow control credit until it fires."""
         self.counters.slowed += 1
         self._timer_queue.set(
             ("credit", link), anyio.current_time() + min(wait_s, PORTION_S), link.return_credit
         )
 
     def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel the timer that would return withheld flow control credit to the peer."""
+        """Cancel the timer that would grant a throttled peer more flow control credit."""
         self._timer_queue.cancel(("credit", link))
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Make gossip send IHaves for dropped payloads, so that the peer can still request them."""
+        """Send IHaves for payloads that we lacked the bandwidth to forward, so the peer can request them."""
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
@@ -363,8 +363,8 @@ class Swarm:
     def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
         """Start an idle timeout, because the peer has ended its last stream on the link.
 
-        A peer that sent a Disconnect (``is_polite``) is expected to go silent, so we skip the timeout.
-        Duplicate connections always get the timeout.
+        We skip the timeout if the peer sent a Disconnect (``is_polite``), because we then expect silence. But
+        a redundant (spare) link to the peer always needs the timeout, or the link would stay open.
         """
         if not is_polite or self._links.is_spare(link):
             self._watch.quiet(link)
@@ -391,7 +391,10 @@ class Swarm:
             link.connection.close(0, CLOSE_GOODBYE)
 
     def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """Remove a closed link. If we were sending on it, frames may be lost, so report a disconnect."""
+        """Remove a closed link. If we were sending on it, tell gossip that the peer has disconnected.
+
+        We do so even if the peer has another link, because our last frames may have been lost.
+        """
         self._progress.set()
         self._peers.lost(link.connection, reason)
         self.counters.undelivered += link.dropped + len(link.held)
@@ -498,8 +501,13 @@ class Swarm:
         self._dirty[link] = None
 
     def _wait_for(self, peer: EndpointId, item: Frame) -> None:
-        """Dial the peer and queue the frame. If we decide not to dial, report the peer as disconnected."""
-        if item.is_last or not self._peers.want(peer):  # a Disconnect alone is not worth a dial
+        """Dial the peer and queue the frame until the connection is ready.
+
+        A peer that is blocked, banned or in backoff cannot be dialled. We then drop the frame and tell gossip
+        that the peer has disconnected.
+        """
+        # ``is_last`` marks a Disconnect frame. We do not dial a peer just to disconnect from it.
+        if item.is_last or not self._peers.want(peer):
             self._inbox.append(PeerDisconnected(peer))
             self.counters.undelivered += 1
             return

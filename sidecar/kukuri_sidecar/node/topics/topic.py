@@ -53,11 +53,11 @@ class JoinedTopic(Struct, dict=True):
     has_reported_size: bool = False
     # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # Tracks the acknowledgements of repeated payloads that we sent from the queue. Each repeat gets a new
-    # message id so that peers do not drop it, and this dict is indexed by the new id.
+    # If the application queues the same payload twice, we send the second copy under a new message id so that
+    # peers do not drop it. This dict maps the new id to the copy's delivery receipt.
     repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
-    # Hashes of the latest delivered messages, which we publish in our DHT membership record. None until the
-    # topic needs such a record.
+    # Hashes of the latest delivered messages. The rendezvous scheme ``tracker`` publishes these hashes in the
+    # DHT. None until the topic uses that scheme.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
     # The (earliest, latest) timestamps of the signed messages that we delivered while history was disabled,

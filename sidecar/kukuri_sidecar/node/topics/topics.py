@@ -51,7 +51,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 # Number of recent message hashes kept per topic. Our DHT membership record has room for this many.
 LATEST_MESSAGES = 5
-# A topic with fewer neighbours than this sends a Join to every newly discovered topic member.
+# While we have fewer neighbours than this in a topic, we send a Join to every member that we discover.
 FEW_NEIGHBORS = 3
 
 
@@ -131,7 +131,7 @@ class Topics(Service):
         self.is_flushed = False
 
     async def run(self, *, task_status: TaskStatus[None] = anyio.TASK_STATUS_IGNORED) -> None:
-        """Pass our addresses to the gossip state machine. All later work runs in callbacks."""
+        """Pass our addresses to gossip and return. This service needs no task, because callbacks drive it."""
         self.swarm.handle(SetOwnData(self._own_data()))
         task_status.started()
 
@@ -366,7 +366,8 @@ class Topics(Service):
         self._show(topic, now, None)
         self._timer_queue.cancel(("attempt", topic_id))
         if topic.queue:
-            # Send in the next event loop iteration, because gossip is still reporting new neighbours.
+            # Send the queued messages in the next event loop iteration. Gossip may be about to add more
+            # neighbours, which should get the messages too.
             self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:

@@ -25,7 +25,7 @@ class AddressVote:
         self.host: str | None = None
         """Our public IP address according to the majority of DHT nodes; None until there is a majority."""
         self.port: int | None = None
-        """Our public port according to the majority; None if nodes disagree, as behind a symmetric NAT."""
+        """Our public port as DHT nodes report it; None if no port has a majority (a symmetric NAT, say)."""
 
     def __len__(self) -> int:
         return len(self._votes)

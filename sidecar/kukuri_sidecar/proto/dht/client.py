@@ -63,7 +63,7 @@ class Asked(Struct):
 
 
 class Wrote(Struct):
-    """Context of a put or announce query: the overall operation, and the state of the write to one node."""
+    """Tags an outgoing put or announce query. ``write`` tracks the result at the queried node."""
 
     operation: Operation
     write: Write
@@ -281,8 +281,8 @@ class DhtClient:
     def _ask_for_nodes(self, operation: Operation, candidate: Candidate, info: NodeInfo, now: float) -> None:
         """Send ``find_node`` to a node that returned an item but no node list.
 
-        Our implementation omits the list if the response would exceed its amplification limit. We ask only
-        the closest node found so far, and the look-up does not wait for the response.
+        A remote node may omit the list to stay within its anti-amplification limit. We ask only the closest
+        node found so far, and the look-up does not wait for the response.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
         if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
@@ -306,9 +306,9 @@ class DhtClient:
                 self._advance(operation, now)
 
     def _repeat(self, operation: Operation, candidate: Candidate, now: float) -> None:
-        """Retransmit the query to a slow node once, if the look-up ends in a put or an announce.
+        """Retransmit the query to a slow node once. Only look-ups for a put or an announce do this.
 
-        Otherwise one lost datagram would keep one of the closest nodes from storing our data.
+        Without the retransmission, a lost datagram could keep one of the closest nodes from storing our data.
         """
         if not operation.task.is_writing or candidate.is_repeated or candidate.state is not QueryState.SLOW:
             return
@@ -402,10 +402,10 @@ class DhtClient:
                 self._advance(operation, now)
 
     def _claim(self, host: str, now: float) -> float:
-        """Return the earliest time at which ``host`` may be queried.
+        """Try to reserve rate limit capacity for one query to ``host``.
 
-        If the result is ``now``, the caller must send a query, because the rate limiter has already counted
-        it.
+        On success, return ``now``; the caller must then send the query. On failure, return the time to retry,
+        or ``inf`` if too many queries are in flight.
         """
         busy, remembered = self.inflight.active + self._claimed, len(self.inflight) + self._claimed
         if busy >= self.config.max_in_flight or remembered >= MAX_TRANSACTIONS:

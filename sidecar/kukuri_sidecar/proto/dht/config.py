@@ -15,7 +15,7 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     mode: Mode = "auto"
     """We answer queries always (``server``), never (``client``, BEP 43) or once reachable (``auto``)."""
 
-    # The defaults of these look-up settings come from simulations and are checked by tests/sim.
+    # Look-up and replication settings. Their defaults come from simulations and are checked by tests/sim.
     alpha: int = 8
     """Number of queries that one look-up keeps in flight at once (Kademlia's alpha)."""
     k: int = 8
@@ -26,7 +26,10 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     announce_copies: int = 8
     """Number of nodes that an announce is sent to, as in libtorrent."""
     spread_regions: int = 12
-    """To resist Sybils, a put tries to reach nodes in this many large address blocks (IPv4 /6, IPv6 /32)."""
+    """Number of address blocks (IPv4 /6, IPv6 /32) over which a put tries to spread its replicas.
+
+    A Sybil attacker is unlikely to have nodes in all of these blocks.
+    """
     max_copies: int = 32
     """Maximum number of nodes that receive one write. We add replicas up to this limit to resist Sybils."""
     one_per_network: bool = True
@@ -34,8 +37,8 @@ class DhtCoreConfig(Struct, frozen=True, kw_only=True):
     contacts_per_host: int = 8
     """Maximum number of routing table contacts per IP address.
 
-    For node ids that violate BEP 42 the limit is one, as in pubky mainline. Each bucket also has at most one
-    contact per public /24 or /64, as in libtorrent.
+    For node ids that violate BEP 42 the limit is one, as in the Rust crate ``mainline``. Each bucket also has
+    at most one contact per public /24 or /64, as in libtorrent.
     """
 
     # Limits on outgoing traffic. libtorrent bans an IP address for 5 minutes if that address sends more than

@@ -1,6 +1,7 @@
-"""A complete DHT node that works on decoded messages: client, server, routing table and maintenance.
+"""Defines ``Engine``, a complete DHT node: client, server, routing table and maintenance.
 
-``node.DhtCore`` adds encoding and decoding; simulations of many nodes use the engine directly.
+``Engine`` works on decoded messages, and ``node.DhtCore`` adds the wire encoding. Simulations of many nodes
+use ``Engine`` directly.
 """
 
 from __future__ import annotations
@@ -65,12 +66,12 @@ MAX_BOOTSTRAP_ADDRS = 32
 PARTIAL_WALK_QUESTIONS = 16
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
-# We suspect a Sybil attack if the k-th closest node's distance to the target is below 1/UNLIKELY of the
-# expected distance. Without an attack, this happens in only one of 900 look-ups.
+# The DHT's size predicts how far the k-th closest node is from a target. If the node is closer by this
+# factor, we suspect a Sybil attack. False alarms occur in one of 900 look-ups.
 UNLIKELY = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
-# Identifies Kademlia's self look-up. Bucket refreshes use -2, -3 and so on.
+# Internal look-ups have negative ids: -1 is the look-up of our own node id, and the rest refresh buckets.
 _HOME = LookupId(-1)
 
 
@@ -320,9 +321,10 @@ class Engine:
         self._client.start(LookupId(_HOME - 1 - index), WalkTask(Target(node_id_of(key))), goal, now)
 
     def _reading_goal(self, k: int) -> Goal:
-        """Return the end condition of a look-up such as ``get``: the ``k`` closest nodes have answered.
+        """Return the end condition of a look-up such as ``get``.
 
-        More answers are required if those nodes are implausibly close to the target, as Sybil nodes are.
+        Normally, the look-up ends when the ``k`` closest nodes have answered. If they are implausibly close
+        to the target, they may be Sybils, so the look-up continues with more distant nodes.
         """
         config = self._config
         beyond = self._client.size.expected_distance(k) // UNLIKELY
@@ -331,7 +333,7 @@ class Engine:
     def _storing_goal(self) -> Goal:
         """Return the end condition of the look-up that precedes a put.
 
-        The ``item_copies`` closest nodes must answer. We require more answers if those nodes look like
+        Normally, we need one answering node per replica. We look for more nodes if the closest ones look like
         Sybils, which might discard the item. Sybils tend to be unusually close to the target or to share
         address blocks.
         """
@@ -358,7 +360,7 @@ class Engine:
             effects.append(effect)
         return effects + self._outbox.drain()
 
-    # --- changes of address, network and configuration -------------------------------------------------
+    # --- changes of bootstrap nodes, address, network and configuration --------------------------------
 
     def _add_nodes(self, addrs: tuple[SocketAddr, ...], are_bootstrap: bool, now: float) -> None:
         usable = tuple(addr for addr in addrs if addr.is_ipv6 is self._is_v6 and addr.port)

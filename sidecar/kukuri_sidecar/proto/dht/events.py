@@ -88,7 +88,7 @@ class GetMutable(Struct, frozen=True):
 
 
 class GetImmutable(Struct, frozen=True):
-    """Find a value by its hash. Ends with the first ``ValueFound``, because there is only one such value."""
+    """Find a value by its hash. Only one value can match, so the look-up ends at the first result."""
 
     lookup: LookupId
     target: Target
@@ -120,14 +120,15 @@ class GetPeers(Struct, frozen=True):
     info_hash: Target
     policy: Policy = Policy.COMPLETE
     only: NodeInfo | None = None
-    """If set, a single query goes to this node, and no iterative look-up runs."""
+    """The only remote node to query, or None for a normal iterative look-up."""
 
 
 class AnnouncePeer(Struct, frozen=True):
     """Announce ourselves to the nodes closest to an infohash, emitting ``PeersFound`` for peers they list.
 
-    With ``implied_port`` the nodes store the source port of our datagrams. A peer can dial that port, because
-    QUIC shares the socket. ``port`` is our local port, for nodes that do not support the flag.
+    With ``implied_port`` the nodes store the source port of our datagrams. Peers can dial that port, because
+    we use one UDP socket for both the DHT and QUIC. Nodes that ignore ``implied_port`` store ``port``, our
+    local port.
     """
 
     lookup: LookupId
@@ -137,8 +138,8 @@ class AnnouncePeer(Struct, frozen=True):
     forwarded: tuple[SocketAddr, ...] = ()
     """The external addresses of our NAT port mappings.
 
-    For each DHT node we pick the first address with the node's IP version and scope (public or private). We
-    announce that address's port instead of our source port.
+    We announce a mapped port instead of our source port where possible. For each DHT node, we use the first
+    mapping that matches the node's IP version and scope (public or private).
     """
 
 
@@ -158,8 +159,8 @@ class Cancel(Struct, frozen=True):
 class AddNodes(Struct, frozen=True):
     """Add the addresses of DHT nodes to query.
 
-    Some addresses come from resolving the bootstrap host names. We also run separate IPv4 and IPv6 DHT nodes,
-    which pass addresses to each other.
+    The addresses have two sources: DNS results for the bootstrap hosts, and responses received over the other
+    IP version. For example, a response over IPv4 may list IPv6 nodes.
     """
 
     addrs: tuple[SocketAddr, ...]

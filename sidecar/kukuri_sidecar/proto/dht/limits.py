@@ -1,7 +1,7 @@
 """Rate limits for the datagrams that we send and for the queries that we answer.
 
-libtorrent bans an IP address that sends it more than 50 datagrams in 10 s, and anacrolix and others have
-similar limits. So datagrams to one address are counted exactly, in sliding windows.
+libtorrent bans an IP address that sends it more than 50 datagrams in 10 s, and other DHT implementations have
+similar limits. To stay below these limits even in a burst, we keep sliding windows per destination.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Kademlia's iterative node look-up: finds the nodes closest to a target.
 
-We query the nearest candidates first, up to ``alpha`` at a time. A node is *slow* if it misses a short,
-RTT-based timeout. Its query then stops counting against ``alpha``, so dead nodes cause little delay. A query
-also stops counting when nearer candidates turn up.
+We query the nearest candidates first, ``alpha`` at a time. Queries to more distant nodes never delay the
+query to a nearer candidate. A node is *slow* if it misses a short, RTT-based timeout. Its query then stops
+counting against ``alpha``, so dead nodes cause little delay.
 
 The look-up is done when the ``k`` nearest candidates have answered, ignoring slow and failed nodes. We still
 accept a late answer from a slow node.
@@ -63,13 +63,13 @@ class Candidate:
         self.state = QueryState.FRESH
         self.token: bytes | None = None
         self.item_seq: int | None = None
-        """Sequence number (BEP 44) of the item that this node stores under the target."""
+        """Sequence number (BEP 44) of the item that the remote node stores under the target."""
         self.keeps_ours = False
         """Whether the node already stores the item that we are about to write."""
         self.asked_again = False
-        """Whether the node got a second query after it had answered."""
+        """Whether we sent a follow-up query because the node's answer lacked the value or the node list."""
         self.is_repeated = False
-        """Whether the query was retransmitted because the first datagram may have been lost."""
+        """Whether we retransmitted our first query because the node did not answer in time."""
 
 
 class Goal:
@@ -91,7 +91,7 @@ class Goal:
         self.max_questions = max_questions
         """Maximum number of queries; small for look-ups that only fill the routing table."""
         self.max_k = max(k, max_k)
-        """The look-up always ends once this many of the closest nodes have answered."""
+        """If we suspect a Sybil attack, we require more than ``k`` answers, but at most this many."""
         self.beyond = beyond
         """Minimum search radius around the target, as an XOR distance.
 
@@ -99,7 +99,10 @@ class Goal:
         nodes, which cluster very close to the target.
         """
         self.regions = regions
-        """The look-up needs answers from this many large address blocks (IPv4 /6, IPv6 /32)."""
+        """Number of distinct address blocks (IPv4 /6, IPv6 /32) from which the look-up needs answers.
+
+        This keeps Sybil nodes in a few blocks from supplying all the answers.
+        """
         self.only = only
         """If set, the look-up queries this node and no other."""
 
@@ -175,8 +178,8 @@ class Lookup:
     def advance(self, alpha: int, claim: Callable[[str], float], now: float) -> list[Candidate]:
         """Return the candidates that the caller must query now, closest first.
 
-        ``claim(host)`` must return the earliest time at which the rate limits allow a query to ``host``. If
-        that time is ``now``, ``claim`` must also count the query against the limits.
+        ``claim(host)`` asks the rate limiter to reserve one query. It returns ``now`` on success, or else the
+        time to retry.
         """
         chosen: list[Candidate] = []
         answered = under_way = 0
@@ -205,7 +208,7 @@ class Lookup:
                 under_way += 1
                 self.questions += 1
                 chosen.append(candidate)
-        # We wait for slow nodes only if no other node has answered.
+        # We wait for slow nodes only while we have no answer at all.
         self.is_done = not blocked and (answered > 0 or not self._has_slow())
         return chosen
 
@@ -218,7 +221,7 @@ class Lookup:
         """
         self.answers += candidate.state is not QueryState.ANSWERED and not candidate.asked_again
         candidate.state = QueryState.ANSWERED
-        # The id is new to us (a bootstrap node, or a changed id), so re-sort the node by its real distance.
+        # If we did not know the node's id, or the id has changed, recompute its distance and re-sort it.
         if info != candidate.info:
             at = self._order.index(candidate)
             del self._order[at], self._distances[at]
@@ -235,7 +238,10 @@ class Lookup:
                 self.add(told, depth)
 
     def slowed(self, candidate: Candidate) -> None:
-        """Stop waiting for a candidate whose answer is overdue. A late answer is still accepted."""
+        """Mark a candidate as slow, so that the look-up stops waiting for it. A late answer still counts.
+
+        If only a follow-up query is overdue, the candidate has already answered once and returns to ANSWERED.
+        """
         if candidate.state is QueryState.ASKED:
             candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.SLOW
 
@@ -255,7 +261,11 @@ class Lookup:
         return [candidate for candidate in self._order if candidate.state is QueryState.ANSWERED][:count]
 
     def chosen(self) -> list[Candidate]:
-        """Return the nodes that answered, closest first, but no more than the look-up needs to finish."""
+        """Return the nodes that should receive a put or an announce, closest first.
+
+        These are normally the ``k`` closest nodes that answered. We add more nodes if those look like Sybils:
+        too close to the target, or from too few IP address blocks (``regions``).
+        """
         found: list[Candidate] = []
         regions: set[str] = set()
         for candidate in self._order:
@@ -271,8 +281,8 @@ class Lookup:
         """Return whether enough of the closest nodes have answered to end the look-up.
 
         Call this for each node that answered, closest first: ``latest`` is the node and ``answered`` is the
-        count so far. A look-up may require answers from several address blocks (IPv4 /6, IPv6 /32), so
-        ``regions`` accumulates the blocks across calls.
+        count so far. ``regions`` collects the nodes' address blocks (IPv4 /6, IPv6 /32) across calls. Answers
+        from too few blocks may all come from one Sybil attacker.
         """
         goal = self._goal
         if goal.regions:

@@ -36,10 +36,7 @@ class ModeKeeper:
         return self.restart(now)
 
     def restart(self, now: float) -> bool:
-        """Test again whether others can reach us, because our address changed.
-
-        Returns whether ``is_serving`` changed.
-        """
+        """Discard the evidence that other nodes can reach us; return whether ``is_serving`` changed."""
         before, self.is_serving = self.is_serving, self._mode == "server"
         self._up_at = now
         self._contacted.clear()

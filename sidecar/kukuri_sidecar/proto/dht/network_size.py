@@ -1,7 +1,7 @@
 """Estimate of the number of nodes in the DHT, from the distances of the closest nodes to a target.
 
-The method is pubky mainline's, a least squares fit over the closest n responders: with N nodes, the i-th
-closest is expected at the distance i * 2^160 / (N + 1).
+In a DHT of N nodes, the i-th closest node has the expected distance i * 2^160 / (N + 1). We fit N to the
+observed distances by least squares, as the Rust crate ``mainline`` does.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from kukuri_sidecar.wire.ids import Target
 
 SAMPLES = 32  # the estimate uses this many look-ups, for a standard deviation of about 6 %
 MIN_RESPONDERS = 8
-# Assumed size of the DHT until we have an estimate. If the value is too low, honest nodes are closer to a
-# target than we expect. We then suspect a Sybil attack and needlessly store extra replicas.
+# Assumed size of the DHT until we have an estimate. Sybil detection depends on the size: too low a value
+# causes false alarms, which waste traffic on extra replicas.
 ASSUMED_NODES = 1_000_000
 
 

@@ -1,7 +1,7 @@
 """Tracks validated addresses: those that answered our query or returned one of our write tokens.
 
-Any other source address may be forged. To prevent amplification attacks, we send an unvalidated address at
-most three times the bytes of its query.
+Any other source address may be forged. To prevent amplification attacks, our answer to such an address is at
+most three times the size of the query.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ The source address of a query may be forged. Until the address is validated, we 
 times the size of the query. If a ``get`` asks for an item that exceeds this limit, we ping the sender and
 send the item after the pong.
 
-Read-only nodes do not answer pings, so we tell them only that the item exists. If such a node runs our
-implementation, it repeats its query with our write token, which validates its address.
+A read-only node does not answer pings. Instead of the item, we send it a sequence number and a write token.
+The node can validate its address by repeating the query with that token. Only our implementation does so.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.compact import NodeInfo
 
 # Size of our bencoded ping: d1:ad2:id20:<20>e1:q4:ping1:t4:<4>1:v4:<4>1:y1:qe
 PING_BYTES = 67
-# Maximum number of queries whose answers wait until the sender's address is validated.
+# A large answer must wait until we validate the requester's address. At most this many answers can wait.
 MAX_HELD = 64
 # We ping nodes that query us before adding them to the routing table. At most this many pings run at a time.
 MAX_VERIFYING = 16
@@ -39,7 +39,7 @@ class Held(Struct):
 
 
 class Verify(Struct):
-    """Context of a ping to a node that queried us. If it answers, it may enter the routing table."""
+    """Marks a ping that checks whether ``addr`` is reachable before we add it to the routing table."""
 
     addr: SocketAddr
 
@@ -73,7 +73,9 @@ class QueryHandler:
         self._verifying: dict[SocketAddr, None] = {}
 
     def take(self, sender: SocketAddr, query: krpc.Query, size: int, now: float) -> bool:
-        """Answer an inbound query that was ``size`` bytes long.
+        """Answer an inbound query.
+
+        ``size`` is the query's length in bytes, from which we compute the anti-amplification limit.
 
         Returns True if the caller should schedule a ping, to verify the sender for the routing table.
         """

@@ -25,19 +25,20 @@ MAX_PEERS_PER_ANSWER = 100
 # We ask crawlers to wait this long between infohash samples (BEP 51's maximum), as our data changes slowly.
 SAMPLE_INTERVAL_S = 21_600
 
-# Bencoded sizes of a response's fields in bytes, including keys and delimiters. _BASE is the fixed part of
-# every response. It excludes the transaction id, whose size varies.
+# Bencoded sizes of the parts of a response, in bytes. Each size includes keys and delimiters.
 _BASE = 44
 _TOKEN = 7 + 2 + TOKEN_BYTES
 _IP, _IP6 = 4 + 2 + PEER_BYTES, 4 + 3 + PEER6_BYTES
 _VERSION = 3 + 2 + len(krpc.VERSION)
-_NODES = 8 + 5  # size of the "nodes" field without its entries
+_NODES = 8 + 5  # Overhead of a node list: the key "6:nodes6" plus a length prefix such as "1000:".
 _VALUES = 8 + 2  # size of the "values" field without its peer entries
 _PEER, _PEER6 = 2 + PEER_BYTES, 3 + PEER6_BYTES
 _SEQ = 5 + 2  # size of the "seq" field without the digits of the number
 _KEY_AND_SIGNATURE = 3 + 3 + 32 + 5 + 3 + 64
 _VALUE = 3  # size of the "v" field without the stored value
-_SAMPLES = (10 + 7) + (5 + 8) + (9 + 5)  # size of "interval", "num" and "samples" without the infohashes
+# Bencoded size of a BEP 51 response's fields, without the infohashes. The three terms are the lengths of
+# "8:interval" + "i21600e", "3:num" + "i999999e" and "7:samples" + "1000:".
+_SAMPLES = (10 + 7) + (5 + 8) + (9 + 5)
 
 _TEXTS = {
     ErrorCode.SERVER: "storage is full",

@@ -1,7 +1,8 @@
 """The routing table (BEP 5), which groups contacts into buckets by the id prefix that they share with us.
 
-Only nodes that have answered us become contacts. A bucket holds 8 contacts, except that the four farthest
-hold 128, 64, 32 and 16, as in libtorrent, because look-ups start there.
+Only nodes that have answered us become contacts. A bucket normally holds 8 contacts. The four farthest
+buckets cover most of the id space, so they hold 128, 64, 32 and 16, as in libtorrent. The extra contacts let
+a look-up start closer to its target.
 
 In a full bucket, a new node can replace a contact that is failing, is much slower, or violates BEP 42 while
 the new node complies. Otherwise the new node goes into the bucket's replacement cache, as a "spare".
@@ -216,12 +217,12 @@ class RoutingTable:
         yield from reversed(self._buckets[:index])
 
     def _admits(self, bucket: list[Contact], info: NodeInfo) -> bool:
-        """Return whether the limits on contacts per network and per IP address allow adding this node.
+        """Return whether the limits on contacts per subnet and per IP address allow adding this node.
 
-        The limit per IP is ``contacts_per_host``, or one if the node's id violates BEP 42.
+        A node whose id violates BEP 42 is rejected if any contact has the same IP address.
 
-        Check this before pinging an unknown node that queried us. A ping is itself a query, so two nodes that
-        cannot add each other would otherwise ping back and forth forever.
+        Check this before pinging an unknown node that queried us. Our ping is a query too, so the node may
+        ping back. If neither side can add the other, the pings would never stop.
         """
         host, count = info.addr.host, 0
         if _is_crowded(bucket, host):

@@ -1,7 +1,9 @@
-"""Node ids bound to IP addresses (BEP 42): the first 21 bits are derived from the address and 3 random bits.
+"""Node ids that are bound to IP addresses (BEP 42).
 
-So one address has only 8 possible prefixes, and an attacker cannot place nodes next to a chosen target. The
-rule is not strictly enforced: compliant nodes are preferred, others are still served.
+An id starts with 21 bits of ``hash(address, r)``, where ``r`` is a random number from 0 to 7. One address
+thus has only 8 possible prefixes, so an attacker cannot place nodes next to a chosen target.
+
+We prefer nodes that follow this rule, but we serve the others too.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import ipaddress
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # first byte of the IPv6 unique local range fc00::/7
-# Dropping this many bits from an IPv4 address's first octet gives its /6 (as in the Rust crate mainline).
+# We group IPv4 addresses by /6, like the Rust crate mainline. The prefix is ``first_octet >> _REGION_BITS``.
 _REGION_BITS = 2
 
 
@@ -37,14 +37,20 @@ def is_usable(host: str) -> bool:
 
 
 def network_of(host: str) -> str:
-    """Return the /24 (IPv4) or /64 (IPv6) of ``host``: the block that one ISP customer usually controls."""
+    """Return the /24 (IPv4) or /64 (IPv6) of ``host``.
+
+    We count a whole subnet as one host, because an attacker can easily get several addresses in it.
+    """
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:19]
     return host.rpartition(".")[0]
 
 
 def region_of(host: str) -> str:
-    """Return the /6 (IPv4) or /32 (IPv6) of ``host``. Few attackers have addresses in many such blocks."""
+    """Return the /6 (IPv4) or /32 (IPv6) block of ``host``.
+
+    We spread an item's replicas over many blocks, so that one attacker is unlikely to control all replicas.
+    """
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:9]
     return str(int(host.split(".", 1)[0]) >> _REGION_BITS)

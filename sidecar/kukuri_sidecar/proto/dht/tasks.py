@@ -1,4 +1,4 @@
-"""The kinds of look-up: which query each sends, what it reads from answers and what it finally stores."""
+"""The kinds of DHT look-up. Each defines its query, its response handling and any final put or announce."""
 
 from __future__ import annotations
 
@@ -130,12 +130,13 @@ class ItemTask:
         return krpc.Get(self.target, self._known_seq or 0)
 
     def second_question(self, candidate: Candidate, response: krpc.Response) -> krpc.Args | None:
-        """Return a follow-up ``get`` if the node has an item that we lack but sent only its ``seq``.
+        """Return a second ``get`` if the response omits a value that we need.
 
-        This happens in two cases:
+        A node sends an item's ``seq`` without the value in two cases:
 
-        - The value is large and the node runs this program. We must echo its token to prove our address.
-        - The item's seq is 0. Our first query asked only for items with a higher seq.
+        - The node runs this program, which sends large values only to validated addresses. The second ``get``
+          echoes the node's token to validate our address.
+        - The item's ``seq`` is 0, and our first query asked only for items with a higher ``seq``.
         """
         if response.value is not None or response.seq is None:
             return None

@@ -1,4 +1,4 @@
-"""Schedules routing table maintenance: bootstrap, bucket refreshes, pings to contacts and replacement nodes.
+"""Schedules routing table maintenance: the bootstrap, bucket refreshes and liveness pings.
 
 An idle node with 100 contacts sends about ten datagrams a minute.
 """

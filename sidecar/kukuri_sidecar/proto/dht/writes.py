@@ -76,8 +76,8 @@ class WriteRound:
     def advance(self, claim: Callable[[str], float], now: float) -> list[Write]:
         """Return the writes that the caller must send now.
 
-        ``claim(host)`` is the rate limiter. It must return the earliest time at which we may send to
-        ``host``. If that time is now, ``claim`` must also count one packet against the limit.
+        ``claim(host)`` tries to take one token from the rate limiter for ``host``. It returns ``now`` on
+        success, and otherwise the time at which to try again.
         """
         chosen = []
         self.wake_at = inf
@@ -108,8 +108,7 @@ class WriteRound:
         if write.verdict is WriteVerdict.STORED:
             return  # Ignore the error: the node has accepted another transmission of this write.
         if code == ErrorCode.SEQ_TOO_OLD and candidate.keeps_ours:
-            # The node already has our item. If it runs the bittorrent-dht library, it reports that as
-            # SEQ_TOO_OLD.
+            # The node already has our item. The bittorrent-dht library rejects a repeated put as too old.
             write.verdict = WriteVerdict.STORED
         elif code == ErrorCode.CAS_MISMATCH or (code == ErrorCode.SEQ_TOO_OLD and same_seq):
             write.verdict = WriteVerdict.CONFLICT

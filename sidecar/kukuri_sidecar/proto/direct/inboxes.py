@@ -42,9 +42,10 @@ class PeerInbox(Generic[_LinkT]):
 
 
 class PeerInboxes(Generic[_LinkT]):
-    """Holds one queue of received direct messages per peer.
+    """Holds one inbox of direct messages per peer.
 
-    When a peer disconnects, its inbox moves from ``active`` to ``idle``, where the oldest is evicted first.
+    A disconnected peer's inbox moves from ``active`` to ``idle``. When ``idle`` is full, we evict the oldest
+    idle inbox.
     """
 
     def __init__(self, rng: Rng) -> None:

@@ -1,13 +1,19 @@
-"""iroh-gossip for any number of topics: membership (HyParView), broadcast (PlumTree), partition repair.
+"""iroh-gossip for any number of topics.
 
-This package does no I/O. It identifies peers by id, and the caller passes the time as ``now``. Start reading
-at ``events`` (inputs and effects) and ``state.GossipCore``. Each topic has one ``hyparview``, one
-``plumtree`` and one ``probe``. ``tests/sim`` measures delivery at 100 and 1,000 nodes.
+Each topic runs three protocols:
 
-Peers that run this program use two PlumTree extensions:
+- ``hyparview.py`` manages membership.
+- ``plumtree.py`` broadcasts messages.
+- ``probe.py`` detects and heals network partitions.
 
-- ``copies`` floods small messages instead of sending IHaves, so each message takes the shortest path.
-- ``source_trees`` reduces that flood to one broadcast tree per publisher, to avoid duplicates.
+Peers that run this program extend PlumTree so that small messages take the shortest paths:
+
+- ``copies.py`` pushes small payloads over lazy links too.
+- ``source_trees.py`` learns which links are redundant for each publisher, and skips them.
 
 Both extensions switch off when the total traffic exceeds a few hundred messages a second.
+
+This package does no I/O. It identifies peers by id, and the caller passes the time as ``now``. Start reading
+at ``events.py`` (inputs and effects) and ``state.GossipCore``. ``tests/sim`` measures delivery at 100 and
+1,000 nodes.
 """

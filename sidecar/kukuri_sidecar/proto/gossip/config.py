@@ -33,28 +33,29 @@ class MembershipConfig(Struct, frozen=True):
 
     # Send Neighbor requests for all free neighbor slots at once, whereas iroh-gossip sends one at a time.
     parallel_requests: bool = True
-    first_refill_s: float = 0.1  # Initial delay between attempts to fill free neighbor slots.
+    # We try to fill a free neighbor slot after this delay. Further attempts back off exponentially.
+    first_refill_s: float = 0.1
     # Maximum delay between attempts to fill free neighbor slots. iroh-gossip has no such timer and retries
     # only after the next Shuffle.
     refill_interval_s: float = 10.0
     # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
     # intervals.
     first_shuffle_s: float = 1.0
-    # Rejoin a topic with a Neighbor message instead of a Join. Peers then know that we were in the topic
-    # before, and announce the messages that we missed.
+    # Rejoin a topic with a Neighbor message instead of a Join. Peers then recognize us as a returning member
+    # and send IHaves for their recent messages, so that we can catch up.
     return_as_member: bool = True
     # Imitate a quirk of iroh-gossip, for simulations. When iroh-gossip accepts a neighbor, it counts its own
     # reply as a pending request. That request blocks a neighbor slot.
     answers_stay_pending: bool = False
-    # We remember this many peers that we refused as neighbors. They still need a neighbor, so we recommend
-    # one of them to the next peer that we refuse.
+    # We remember this many peers that we refused as neighbors. They are all looking for a neighbor, so we
+    # introduce them to each other.
     max_seekers: int = 8
     seeker_s: float = 30.0  # A peer that we refused as a neighbor is remembered for this long.
-    # This many neighbors cannot be evicted by inbound requests, as a defense against eclipse attacks.
-    # Neighbors that we chose ourselves are protected first.
+    # To resist eclipse attacks, we protect this many neighbors from eviction. We prefer to protect those that
+    # we chose ourselves.
     protected: int = 2
-    # After accepting a peer, we do not answer its Neighbor messages for this long. An answer is itself a
-    # Neighbor message, so two peers could otherwise answer each other forever.
+    # Minimum interval between our replies to one peer's Neighbor messages. A reply is itself a Neighbor
+    # message, so without this limit two peers could reply to each other forever.
     answer_interval_s: float = 1.0
     # After sending a Join, we keep the connection open this long for the answer. The timeout is needed
     # because a peer outside the topic never answers.
@@ -63,14 +64,14 @@ class MembershipConfig(Struct, frozen=True):
     # Limit on unanswered Neighbor requests (twice the active view), so that a flood of ForwardJoins cannot
     # make us dial every peer.
     max_pending: int = 10
-    # Limit on the bootstrap peers that we contact at once. The RPC API accepts the same number.
+    # We contact at most this many bootstrap peers at once. An RPC call to join a topic cannot list more.
     max_joining: int = 64
     # We ignore a peer's address list if its encoding exceeds this size. Our own list takes at most 256 bytes,
     # but an iroh-gossip peer may send a longer one.
     max_peer_data_bytes: int = 1_024
-    # Size limit of our encoded addresses: a Shuffle with the addresses of 8 peers must fit into one frame.
+    # Size limit of our encoded address list. A Shuffle carries 8 such lists and must fit into one frame.
     max_own_data_bytes: int = 256
-    # At most this many peers are read from a Shuffle or ShuffleReply; iroh-gossip sends 8.
+    # We truncate the peer list of a received Shuffle or ShuffleReply to this length. iroh-gossip sends 8.
     max_nodes_per_message: int = 16
     # We keep this many former passive peers as a fallback, in case the whole passive view fails.
     max_reserve: int = 128
@@ -95,15 +96,15 @@ class BroadcastConfig(Struct, frozen=True):
     adaptive_graft: bool = True
     # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
     graft_timeout_s: float = 0.3
-    # Initial delay before we retry an unanswered Graft with another peer. Later, the delay is half of the
-    # current Graft timeout. iroh-gossip always waits 0.04 s.
+    # Delay before we retry an unanswered Graft with another peer; iroh-gossip waits 0.04 s. If
+    # ``adaptive_graft`` is set, the delay starts at this value and adapts to the network.
     graft_retry_s: float = 0.15
     # The Graft timeout never drops below this value, which is enough for a local network.
     min_graft_timeout_s: float = 0.02
     # The timeout is capped so that a lost payload is fetched before the user notices the delay.
     max_graft_timeout_s: float = 0.4
     min_graft_retry_s: float = 0.04  # This minimum equals iroh-gossip's fixed retry interval.
-    # How long the Graft timeout stays shortened after an eager neighbor leaves.
+    # When an eager neighbor leaves, we switch to the shorter ``cut_graft_timeout_s`` for this long.
     cut_s: float = 1.0
     # The Graft timeout just after an eager neighbor has left. It is short because that neighbor may have been
     # the only peer that pushed payloads to us.
@@ -117,12 +118,11 @@ class BroadcastConfig(Struct, frozen=True):
     # Batching delay for non-urgent IHaves. An IHave is not urgent if we expect its recipient to get the
     # payload from another peer.
     late_dispatch_s: float = 1.0
-    # The pruning interval. In each interval we pick the message with the smallest id, and only its duplicates
-    # trigger Prunes. iroh-gossip instead prunes on every duplicate. Concurrent messages then prune different
-    # links, which can disconnect the broadcast tree.
+    # We pick one message per interval of this length, and only its duplicates trigger Prunes. Without this
+    # limit, as in iroh-gossip, concurrent messages can prune different links and disconnect the tree.
     steer_s: float = 0.5
-    # The pruning interval under light traffic. We then flood small messages to all neighbors, so the
-    # broadcast tree hardly matters and we can prune less often.
+    # Replaces ``steer_s`` while we flood messages to all neighbors, as we do under light traffic. Flooding
+    # does not use the broadcast tree, so the tree needs fewer updates.
     calm_steer_s: float = 5.0
     # Make a lazy neighbor eager when it delivers a new payload. The PlumTree paper does this; iroh-gossip
     # does not.
@@ -135,11 +135,10 @@ class BroadcastConfig(Struct, frozen=True):
     # A lazy neighbor must have the shorter path for this many payloads in a row to replace an eager neighbor.
     # iroh-gossip switches at once, so with many publishers its tree keeps changing and payloads get lost.
     optimize_after: int = 3
-    # We extend PlumTree by sending lazy neighbors small payloads instead of IHaves. This is the rate limit
-    # for those payloads, in bytes per second. It allows 32 to about 250 messages a second, depending on the
-    # cost that ``copies.py`` assigns to each.
+    # Unlike standard PlumTree, we push small payloads to lazy neighbors too. These extra pushes are limited
+    # to this many bytes per second. That is enough for up to about 250 messages a second.
     copies_bytes_s: float = 32_768.0
-    # Size limit of payloads pushed to lazy neighbors: they must fit into one packet.
+    # Payloads up to this size fit into one packet, so we send them in place of IHaves (see ``copies.py``).
     max_copied_bytes: int = 1_024
     # We announce up to this many recent message ids to a new neighbor, so that it can catch up.
     max_offered: int = 1_000
@@ -152,8 +151,8 @@ class BroadcastConfig(Struct, frozen=True):
     max_missing_per_peer: int = 2_000
     max_missing_per_topic: int = 10_000
     max_missing: int = 20_000  # Limit on announced payloads that have not arrived, summed over all topics.
-    # Limit on the announcers that we remember per missing payload (about three times the active view). More
-    # announcers would not improve the chance of fetching the payload.
+    # We remember at most this many peers that announced the same missing payload. That is ample, because we
+    # normally have only five neighbors.
     max_sources_per_id: int = 16
     missing_s: float = 10.0  # We stop waiting for a payload this long after its first announcement.
     max_grafts_per_peer: int = 16  # Limit on our unanswered Grafts to one peer.
@@ -175,16 +174,16 @@ class ProbeConfig(Struct, frozen=True):
 
     enabled: bool = True
     interval_s: float = 20.0
-    # To detect a partition, we ask whether a non-neighbor lacks one of our recent messages. The message must
-    # be at least this old, so that it has had time to reach every connected member.
+    # We suspect a partition if a peer lacks a message that we have seen. The message must be at least this
+    # old, so that it has had time to reach every connected member.
     min_age_s: float = MIN_PROBE_AGE_S
     # We suspect a partition if a peer does not know one of our recent messages. That message must be younger
     # than this, because peers forget message ids after 90 s.
     max_age_s: float = 80.0
-    # Interval between the Joins that we send to non-neighbors while a topic is idle. We cannot detect a
-    # partition without recent messages, but a Join heals one by creating a new link.
+    # Without recent messages we cannot detect a partition. So in an idle topic we send a Join to a
+    # non-neighbor at this interval, in case that peer is in another partition.
     quiet_interval_s: float = 60.0
-    # In an idle topic, we send Joins to heal a possible partition only if we have fewer neighbors than this.
+    # In an idle topic we send periodic Joins to heal partitions. We stop once we have this many neighbors.
     quiet_neighbors: int = 3
     join_interval_s: float = 5.0  # Minimum time between two Joins that are sent to heal a partition.
     # We remember this many current and former neighbors per topic, to reach them again after a network
@@ -239,4 +238,4 @@ UPSTREAM = GossipCoreConfig(
     ),
     probe=ProbeConfig(enabled=False),
 )
-"""Gossip parameters that imitate iroh-gossip v0.101.0 in simulations. Most of our limits still apply."""
+"""Parameters that imitate iroh-gossip v0.101.0 in simulations. Fields not set here keep our defaults."""

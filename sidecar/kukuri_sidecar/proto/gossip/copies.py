@@ -1,7 +1,7 @@
-"""Extends PlumTree: lazy neighbors get a copy of each small payload instead of an IHave.
+"""Extends PlumTree by flooding small payloads: lazy neighbors get a copy instead of an IHave.
 
-A small payload fits into one packet, so it costs little more than an IHave. In return, the message takes the
-shortest path to every peer instead of following the broadcast tree.
+A small payload fits into one packet, so it costs little more than an IHave. Flooding uses every link, so it
+reaches peers sooner than the broadcast tree does.
 
 Only peers that advertise support get copies, because iroh-gossip would answer each duplicate with a Prune.
 """
@@ -17,11 +17,10 @@ from kukuri_sidecar.wire.ids import EndpointId
 
 TakesCopies: TypeAlias = Callable[[EndpointId], bool]
 FRAME_BYTES = 40  # Framing overhead of one payload: length, message type, id and hop count.
-# A message counts as at least this many bytes against the rate limit ``copies_bytes_s``, because even a tiny
-# message costs a packet.
+# The rate limiter rounds a message's size up to this minimum, because even a tiny message needs a packet.
 LEAST_BYTES = 1_024
-# A publisher's first message goes to all neighbors. Its later messages skip the links that proved redundant,
-# so only this fraction of their size counts against the rate limit.
+# The rate limit ``copies_bytes_s`` charges a flooded message in full. A message that follows its publisher's
+# broadcast tree crosses far fewer links, so it pays only this fraction.
 TREE_SHARE = 1 / 16
 # A burst can overdraw the token bucket. We stop charging the bucket once its debt would take this long to
 # repay, so that it recovers soon after the burst.
@@ -31,9 +30,9 @@ MAX_DEBT_S = 1.0
 class Copies:
     """Decides which lazy neighbors get a full payload (a "copy") instead of an IHave.
 
-    Copies triple PlumTree's traffic, so they have a rate limit, which all topics share. While traffic exceeds
-    the limit, we send no copies at all. Occasional copies would overtake the eager pushes and keep switching
-    links between lazy and eager.
+    Copies triple PlumTree's traffic, so they have a rate limit, which all topics share. When the limit is too
+    low to copy every small payload, we copy none. Copying only some payloads would make links flap between
+    lazy and eager, because copies overtake the eager pushes.
     """
 
     __slots__ = ("_budget", "_is_calm", "_max_content_bytes", "is_taker")
@@ -45,15 +44,14 @@ class Copies:
         self._is_calm = True
 
     def is_copy(self, sender: EndpointId, content: bytes) -> bool:
-        """Return whether ``sender`` may have pushed this payload on a lazy link, in place of an IHave.
+        """Return whether this payload could be a flooded copy rather than a normal eager push.
 
-        Our PlumTree extension allows that for small payloads. Any other push means that ``sender`` considers
-        the link eager.
+        Copies travel on lazy links too, so a copy does not imply that ``sender`` considers the link eager.
         """
         return self.covers(content) and self.is_taker(sender)
 
     def covers(self, content: bytes) -> bool:
-        """Return whether the size and rate limits currently allow pushing ``content`` to lazy neighbors."""
+        """Return whether ``content`` is small enough, and traffic light enough, for flooding."""
         return len(content) <= self._max_content_bytes and self._is_calm
 
     def choose(

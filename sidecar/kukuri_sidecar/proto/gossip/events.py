@@ -30,7 +30,9 @@ class DownReason(StrEnum):
 
 
 class JoinTopic(Struct, frozen=True):
-    """Join a topic, or contact more peers if it is already joined. The caller must retry a failed join.
+    """Join a topic, or contact more peers if it is already joined.
+
+    If no ``NeighborUp`` follows, the join has failed and the caller must retry.
 
     All members of the topic must use the same ``max_message_bytes``. The value is ignored if we have already
     joined.
@@ -106,11 +108,11 @@ class PeersDiscovered(Struct, frozen=True):
 
 
 class NetworkChanged(Struct, frozen=True):
-    """Our addresses changed or the system woke up, so check soon that no topic has become partitioned."""
+    """Our addresses changed or the system woke up. This event triggers a partition check in each topic."""
 
 
 class SetActiveView(Struct, frozen=True):
-    """Change the maximum number of neighbors per topic; neighbors are evicted or requested to match."""
+    """Change the maximum number of neighbors per topic. Each topic adds or evicts neighbors as needed."""
 
     size: int
 

@@ -1,6 +1,7 @@
 """Graft timeouts that adapt to the measured delay between an IHave and its payload.
 
-iroh-gossip's fixed timeouts (80 and 40 ms) cause duplicates when a topic has many publishers.
+If a timeout is too short, we request a payload that is already on its way and receive it twice. iroh-gossip's
+fixed timeouts (80 and 40 ms) have this problem in topics with many publishers.
 """
 
 from __future__ import annotations
@@ -12,22 +13,22 @@ SAMPLES = 64  # The Graft timeouts are computed from this many recent delays bet
 # The Graft timeout moves from its configured value toward the measured value as samples arrive. It is halfway
 # there after this many samples.
 PRIOR = 32
-# We recompute the Graft timeouts only after this many new samples, because finding the median costs 3 µs.
+# Updating the Graft timeouts requires sorting the samples, so we wait until we have this many new samples.
 REFRESH_EVERY = 8
-# If payloads nearly always arrive before their IHaves, an IHave for an unknown payload suggests a loss. So we
-# use the minimum Graft timeout while the share of payloads that trail their IHaves is below this value.
+# Threshold for the fraction of payloads that arrive after their IHave. Below it, a missing payload is
+# probably lost rather than late, so we use the minimum Graft timeout.
 RARE = 1 / 16
-# We remember this many payloads that we fetched by Graft. An eager neighbor may still push such a payload,
-# and we then measure the delay from the IHave to that push.
+# We remember this many payloads that we fetched by Graft. If the regular eager push still arrives, its delay
+# tells us how long we should have waited.
 MAX_REMEMBERED_REPAIRS = 256
 
 
 class GraftTiming:
     """Estimates how long to wait before the first Graft (``timeout_s``) and between Grafts (``retry_s``).
 
-    The timeout is a multiple of the median delay from IHave to payload. We avoid the 95th percentile because
-    the longest delays can include other nodes' Graft timeouts. Nodes would then drive each other's timeouts
-    up to the maximum.
+    The timeout is a multiple of the median delay from IHave to payload. The median ignores the longest
+    delays, which can include other nodes' Graft timeouts. If those delays counted, nodes would keep raising
+    each other's timeouts.
     """
 
     __slots__ = ("_config", "_count", "_late", "_patience_s", "_repairs", "_samples", "retry_s")
@@ -50,7 +51,7 @@ class GraftTiming:
         return self._patience_s
 
     def came_first(self) -> None:
-        """Count a payload that arrived before any IHave announced it."""
+        """Record that a payload arrived before its IHave, which lowers the moving average ``_late``."""
         self._late -= self._late / SAMPLES
 
     def came_late(self) -> None:
@@ -69,17 +70,17 @@ class GraftTiming:
             del self._repairs[next(iter(self._repairs))]
 
     def came_again(self, message_id: MessageId, now: float) -> None:
-        """Handle a duplicate payload.
+        """Use a duplicate payload to adapt the Graft timeout.
 
-        If we fetched the first copy by Graft, the duplicate is a slow push from an eager neighbor. We use the
-        delay from the first IHave to this push to adapt the Graft timeout.
+        If we fetched the original by Graft, the duplicate is the eager push that we gave up waiting for. Its
+        arrival time shows how long we should have waited.
         """
         heard_at = self._repairs.pop(message_id, None)
         if heard_at is not None:
             self.add(now - heard_at)
 
     def add(self, delay_s: float) -> None:
-        """Record the delay from a payload's first IHave until a neighbor pushed the payload to us."""
+        """Record one sample of the delay between an IHave and the arrival of its payload."""
         if not self._config.adaptive_graft:
             return
         if len(self._samples) < SAMPLES:

@@ -41,8 +41,8 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 SwarmMessage: TypeAlias = Join | ForwardJoin | Shuffle | ShuffleReply | Neighbor | Disconnect
 
-# Backoff factor between attempts to fill free neighbor slots. It is small so that we get many attempts in a
-# short time. We need them: after a wave of joins, only one peer in five has room for us.
+# Backoff factor between attempts to fill free neighbor slots. It is small because we may need many attempts:
+# when many nodes join at once, only one peer in five has room for us.
 REFILL_BACKOFF = 1.5
 
 
@@ -57,7 +57,8 @@ class _Hold(Struct):
 class HyParView:
     """The active and passive view of one topic.
 
-    Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
+    Methods do no I/O; they append effects to their ``out`` argument. Call ``on_deadline`` when
+    ``now >= self.due``.
     """
 
     __slots__ = (
@@ -108,9 +109,9 @@ class HyParView:
         self._counters = counters
         self.own_data = own_data
         self.active: dict[EndpointId, None] = {}
-        # The neighbors that we requested on our own initiative, oldest first.
+        # The neighbors that we picked ourselves, as opposed to those that approached us. Oldest first.
         self.chosen: dict[EndpointId, None] = {}
-        # Encoded addresses of our neighbors, our passive peers and the other peers that we are contacting.
+        # The encoded addresses of each peer that we track.
         self._peer_data: dict[EndpointId, bytes] = {}
         self.passive = PassiveView(config, rng, self._peer_data)
         self._shuffles = ShuffleBuilder(rng, self.active, self.passive, self._peer_data, max_message_bytes)
@@ -146,8 +147,8 @@ class HyParView:
     def join(self, peers: Iterable[EndpointId], now: float, out: list[GossipEffect]) -> None:
         """Ask ``peers`` to let us into the topic. Skip current neighbors, blocked peers and our own id.
 
-        To rejoin, we send a ``Neighbor`` request instead of a ``Join``. After a ``Join``, peers would treat
-        us as new to the topic and would not announce the messages that we missed.
+        If we have had a neighbor in this topic before, we send a ``Neighbor`` request instead of a ``Join``.
+        A ``Join`` would mark us as new, so peers would not announce the messages that we missed.
         """
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
@@ -187,7 +188,7 @@ class HyParView:
         out.extend(DropPeer(peer, self._topic_id) for peer in waiting)
 
     def apply_policy(self, now: float, out: list[GossipEffect]) -> None:
-        """Disconnect from peers that are blocked now."""
+        """Disconnect from all blocked peers."""
         for peer in self._policy.blocked:
             self._pending.pop(peer, None)
             self._holds.pop(peer, None)
@@ -220,7 +221,11 @@ class HyParView:
         return peer != self._me and peer not in self._policy.blocked
 
     def is_newcomer(self, sender: EndpointId, message: SwarmMessage) -> bool:
-        """Return whether ``sender`` is new to the topic: it sent a Join, or a ForwardJoin introduced it."""
+        """Return whether ``sender`` is new to the topic.
+
+        A new peer reaches us through a Join or a ForwardJoin. A ForwardJoin leaves a pending Neighbor request
+        with ``is_choice=False``.
+        """
         if isinstance(message, Join):
             return True
         request = self._pending.get(sender)
@@ -290,7 +295,7 @@ class HyParView:
         self._answer(sender, Priority.HIGH, now, out)
         others = tuple(peer for peer in self.active if peer != sender)
         if others:
-            # The Join's address list may be oversized. Forward the list that ``_learn`` checked and stored.
+            # The received ``data`` may be oversized, so forward the stored copy, which passed the size check.
             data = self._peer_data.get(sender)
             message = ForwardJoin(PeerWithData(sender, data), self._config.active_walk_hops)
             out.append(Send(others, self._topic_id, message))
@@ -553,9 +558,10 @@ class HyParView:
         return [p for p in self._seekers.fresh(now) if p not in self.active and self.is_eligible(p)]
 
     def _ask_first(self, now: float, skip: EndpointId | None) -> list[EndpointId]:
-        """Return the peers that probably have a free neighbor slot.
+        """Return the peers that are probably looking for a neighbor, best candidates first.
 
-        Peers whose request we recently refused come first, then peers that were recommended to us.
+        The best candidates recently asked to be our neighbor when we had no room. Next come the peers that
+        were recommended to us, unless they have already refused us.
         """
         named = [peer for peer in reversed(self.passive.tips) if peer not in self.passive.refused]
         likely = dict.fromkeys(self._seeking(now) + named)
@@ -598,9 +604,9 @@ class HyParView:
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
         """Send a Neighbor message to tell ``peer`` that we accepted it.
 
-        iroh-gossip counts this reply as a pending request, which blocks a neighbor slot and leaves a node
-        with about 10 % fewer neighbors. The option ``answers_stay_pending`` imitates that quirk for
-        simulations.
+        For simulations, ``answers_stay_pending`` imitates a quirk of iroh-gossip. An iroh-gossip node treats
+        its own reply as a pending request and reserves a neighbor slot for it. The wasted slots cost that
+        node about 10 % of its neighbors.
         """
         if self._config.answers_stay_pending:
             if peer in self._pending:

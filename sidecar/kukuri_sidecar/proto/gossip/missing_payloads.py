@@ -45,7 +45,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         self._serial = 0
 
     def add(self, sender: EndpointId, message_id: MessageId, hops: int, now: float) -> MissingPayload | None:
-        """Record that ``sender`` announced a payload; return its record, or None if a limit is reached."""
+        """Record an IHave from ``sender``. Return the payload's entry, or None if a limit is reached."""
         config = self._config
         missing = self.get(message_id)
         if missing is not None and sender in missing.sources:
@@ -75,7 +75,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
             self._release(peer, message_id)
 
     def forget_peer(self, peer: EndpointId) -> None:
-        """Forget the announcements of ``peer``, and drop the payloads that nobody else announced."""
+        """Forget the IHaves from ``peer``, and stop waiting for payloads that no other peer announced."""
         self._in_flight.pop(peer, None)
         for message_id in self._promised.pop(peer, ()):
             missing = self[message_id]
@@ -141,7 +141,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         }
 
     def _settle(self, missing: MissingPayload) -> None:
-        """Stop counting the Graft for this payload as in flight: it was answered or has been given up."""
+        """Remove an answered or abandoned Graft from the in-flight count."""
         peer, missing.asked = missing.asked, None
         if peer is not None and peer in self._in_flight:
             self._in_flight[peer] -= 1

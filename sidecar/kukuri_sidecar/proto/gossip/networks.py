@@ -13,7 +13,7 @@ from kukuri_sidecar.wire.peer_data import decode_peer_data
 
 IPV4_PREFIX = 24  # A /24 counts as one network, because one customer can easily get several addresses in it.
 IPV6_PREFIX = 48  # A /48 counts as one network, because a single site is usually assigned a whole /48.
-CACHED = 256  # Enough cache entries for HyParView's active and passive views of a few topics.
+CACHED = 256  # The cache needs one entry per peer, so this size is enough for a few topics.
 
 
 @lru_cache(maxsize=CACHED)

@@ -25,7 +25,8 @@ class TopicPayloads:
     __slots__ = ("_gone", "_oldest_at", "_pieces", "_starts", "content_bytes")
 
     def __init__(self) -> None:
-        # Key: a message id. Value: the payload's position, as buffer number * PIECE_BYTES + offset.
+        # Payloads are packed into large buffers, called pieces. This dict maps a message id to its payload's
+        # position: ``piece_number * PIECE_BYTES + offset``.
         self._starts: dict[bytes, int] = {}
         self._pieces: deque[bytearray] = deque()
         self._gone = 0  # Number of buffers removed from the front of ``_pieces`` so far.
@@ -49,7 +50,7 @@ class TopicPayloads:
         return bytes(piece[at : at + size]), hops
 
     def newest(self, most: int) -> list[tuple[bytes, int]]:
-        """Return (message id, hop count) for the newest payloads, oldest first; ``most`` caps the count."""
+        """Return (message id, hop count) for up to ``most`` recent payloads, in order of arrival."""
         starts = list(islice(reversed(self._starts.values()), most))
         heads = [_HEAD.unpack_from(*self._find(start)) for start in reversed(starts)]
         return [(message_id, hops) for _, message_id, hops, _ in heads]

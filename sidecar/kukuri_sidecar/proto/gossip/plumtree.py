@@ -44,18 +44,19 @@ MAX_ROUND = 0xFFFF
 MAX_TARGET_SETS = 64
 
 _PRUNE = Prune()
-# When we send a neighbor a duplicate, it concludes that we have another source and stops forwarding the same
-# publisher's messages to us. If we lose that source, this special Graft asks the neighbor to resume.
+# Neighbors stop sending us payloads that we already get from another peer (see ``source_trees.py``). When
+# that peer leaves, this special Graft asks them to send everything again.
 _SEND_ALL = Graft(None, MAX_ROUND)
 
 
 class PlumTree:
     """The broadcast tree of one topic.
 
-    Methods append their effects to ``out``. Call ``on_deadline`` at the time ``due``.
+    Methods do no I/O; they append effects to their ``out`` argument. Call ``on_deadline`` when
+    ``now >= self.due``.
 
-    Every neighbor is in either ``eager`` or ``lazy``. We answer non-neighbors too. Unlike iroh-gossip, we
-    keep them out of both sets, which avoids needless dials later.
+    Every neighbor is in either ``eager`` or ``lazy``. iroh-gossip also adds non-neighbors to these sets. We
+    do not, because a later broadcast would have to dial those peers.
     """
 
     __slots__ = (
@@ -133,19 +134,18 @@ class PlumTree:
         )
         self._missing = MissingPayloads(config, missing_total)
         self._undelivered = UndeliveredAnnouncements(config.missing_s)
-        # The id of the only message whose duplicates currently trigger Prunes. Pruning for several concurrent
-        # messages could disconnect the broadcast tree.
+        # The id of the only message whose duplicates currently trigger Prunes. If two messages could prune at
+        # once, each might cut the link that the other kept, and disconnect the tree.
         self._steering: bytes = b""
-        # We prune on the duplicates of only one message per interval. The current interval ends at this time.
+        # Until this time, only duplicates of the ``_steering`` message trigger Prunes.
         self._steers_until = -inf
-        # True while we push payloads to all neighbors, lazy ones included. We then prune less often, because
-        # delivery hardly depends on the tree.
+        # True while we push payloads to all neighbors, lazy ones included.
         self._is_flooding = False
         # When an eager neighbor leaves, payloads may stop arriving. We then use a shorter Graft timeout until
         # this time.
         self._cut_until = -inf
-        # A candidate swap, as (lazy neighbor, eager neighbor, count). For ``count`` payloads in a row, the
-        # lazy neighbor was fewer hops from the publisher than the eager neighbor.
+        # Tracks a lazy neighbor that may replace an eager neighbor, as (lazy id, eager id, count). ``count``
+        # is how many times in a row the lazy neighbor reported the lower hop count.
         self._shortcut: tuple[bytes, bytes, int] = (b"", b"", 0)
         self._ids_rate = Buckets(
             per_s=config.ids_per_peer_s, burst=config.ids_per_peer_s, limit=config.max_strangers
@@ -177,7 +177,7 @@ class PlumTree:
             self._announce((peer,), message_id, hops, now)
 
     def cut_off(self) -> None:
-        """Stop filtering IHaves by message age, so that we can catch up after a lost connection."""
+        """Handle a lost connection: accept all IHaves from now on, so that we can fetch what we missed."""
         self._offers.cut_off()
 
     def neighbor_down(self, peer: EndpointId, now: float, out: list[GossipEffect]) -> None:
@@ -222,8 +222,8 @@ class PlumTree:
                 message = in_tree
         self._payloads.put(self._cached, message, now)
         if message_id in self.seen:
-            # This message is a repeat, and a duplicate payload would make the neighbors prune their links to
-            # us. Send only an IHave, so that a neighbor that lacks the payload can still request it.
+            # We are publishing a message that the topic has already seen. A duplicate payload would make our
+            # neighbors prune us, so send only an IHave. Any neighbor that lacks the payload can request it.
             self._announce((*self.eager, *self.lazy), message_id, 0, now)
             return
         self.seen.add(message_id, now)
@@ -353,7 +353,7 @@ class PlumTree:
     # --- timers and resource usage -----------------------------------------------------------------------
 
     def on_deadline(self, now: float, out: list[GossipEffect]) -> None:
-        """Send the IHaves and Grafts that are due, and give up on overdue payloads."""
+        """Send the IHaves and Grafts that are due, and stop waiting for payloads that have timed out."""
         for announcements in (self._announcements, self._late_announcements):
             if now >= announcements.due:
                 announcements.send(self.eager | self.lazy, out)
@@ -391,8 +391,8 @@ class PlumTree:
             self._targets.clear()
 
     def _to_lazy(self, peer: EndpointId) -> None:
-        # ``_offers`` holds the new neighbors whose IHaves we drop as outdated. Remove ``peer``, because on a
-        # lazy link IHaves announce current messages.
+        # We may still be ignoring this peer's IHaves (see ``offers.py``). A lazy link depends on IHaves, so
+        # accept them from now on.
         self._offers.pop(peer, None)
         if peer in self.eager:
             del self.eager[peer]
@@ -402,8 +402,8 @@ class PlumTree:
     def _adopt(self, sender: EndpointId, message: Gossip, out: list[GossipEffect]) -> None:
         """Make a lazy neighbor eager because it was the first to deliver a payload.
 
-        Small payloads are flooded, so a lazy neighbor often delivers them first. To keep the tree stable,
-        only one flooded message at a time may make links eager. ``_steering`` holds that message's id.
+        Flooded payloads often arrive over a lazy link first. Reacting to each one would keep changing the
+        tree, so we react only to a periodic sample: the message whose id is in ``_steering``.
         """
         if self._copies.is_copy(sender, message.content):
             if message.id != self._steering:
@@ -434,7 +434,7 @@ class PlumTree:
         is_copied = copies.covers(content)
         if now >= self._steers_until or message_id < self._steering or (self._is_flooding and not is_copied):
             self._steering = message_id
-            # While we push payloads to every neighbor, the tree hardly matters, so prune it less often.
+            # Flooded payloads do not use the tree, so update the tree less often during flooding.
             self._is_flooding = is_copied and all(map(copies.is_taker, (*self.eager, *self.lazy)))
             self._steers_until = now + (
                 self._config.calm_steer_s if self._is_flooding else self._config.steer_s
@@ -443,9 +443,9 @@ class PlumTree:
     def _steers(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the broadcast tree.
 
-        Concurrent messages would prune different links and could disconnect the tree. So among the messages
-        of each ``steer_s`` interval, only the one with the smallest id may trigger Prunes. This rule usually
-        selects the same message on every node.
+        Concurrent messages could prune different links and disconnect the tree. So one message,
+        ``_steering``, has the exclusive right to prune until ``_steers_until``. After that time, any message
+        may prune.
         """
         return message_id == self._steering or now >= self._steers_until
 
@@ -472,7 +472,8 @@ class PlumTree:
         There are two exceptions for small payloads:
 
         - A lazy neighbor gets the payload itself if it has advertised support for that (``copies.py``).
-        - A neighbor gets only a delayed IHave if another peer sends it the payload (``source_trees.py``).
+        - Earlier duplicates may have shown that a neighbor gets this publisher's payloads from another peer.
+          We send that neighbor a delayed IHave instead (``source_trees.py``).
         """
         served = self._trees.served(message)
         if copied := self._copies.choose(lazy, message.content, now, has_tree=bool(served)):
@@ -499,8 +500,8 @@ class PlumTree:
 
     def _schedule_first_graft(self, message_id: MessageId, missing: MissingPayload, now: float) -> None:
         config = self._config
-        # Wait for an eager neighbor to push the payload before we send a Graft. Do not wait if there is no
-        # eager neighbor, and shorten the wait if one has just left.
+        # Give the eager neighbors time to push the payload before we send a Graft. Without eager neighbors,
+        # skip the wait. Just after losing an eager neighbor, shorten the wait.
         wait_s = self.timing.timeout_s
         if config.adaptive_graft and not self.eager:
             wait_s = 0.0
@@ -557,8 +558,8 @@ class PlumTree:
     ) -> None:
         """Handle the arrival of a payload that an IHave had announced.
 
-        We use the delay since the IHave to adapt the Graft timeout. If another neighbor is repeatedly closer
-        to the publisher than ``sender``, we make that neighbor eager and ``sender`` lazy.
+        We use the delay since the IHave to adapt the Graft timeout. If another neighbor repeatedly reports a
+        lower hop count than ``sender``, we make that neighbor eager and ``sender`` lazy.
         """
         message_id = onward.id
         if missing.asked == sender:
@@ -581,8 +582,8 @@ class PlumTree:
         self._shortcut = (best, sender, count)
         if count < self._config.optimize_after:
             return
-        # ``best`` sent an IHave, so it treats us as lazy. Unlike iroh-gossip, we therefore send the Graft
-        # even if our side of the link is already eager.
+        # Send the Graft even if ``best`` is already in our eager set: its IHave shows that we are still in
+        # its lazy set. iroh-gossip omits the Graft in this case.
         self._to_eager(best)
         self._counters.grafts_sent += 1
         out.append(Send((best,), self._topic_id, Graft(None, best_hops)))

@@ -24,14 +24,13 @@ from kukuri_sidecar.wire.gossip_messages import IHave
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 PROBE_ROUND = 1  # The hop count in the IHaves that this module sends. Any plausible value will do.
-# On average, every fourth partition probe goes to a peer in the passive view. The other probes go to known
-# topic members outside both views.
+# On average, every fourth partition check targets a peer in the passive view. The others target former
+# neighbors or discovered peers.
 KNOWN_EVERY = 4
-# We track this many unanswered partition probes. That is ample, because we send one every 20 s and any answer
-# arrives within a second.
+# A probe is an IHave that tests whether a peer missed a message. We track this many unanswered probes. That
+# is ample, because we send one every 20 s and any answer arrives within a second.
 MAX_PROBED = 16
-# Total width of the jitter on probe intervals: 0.5 means -25 % to +25 %. Jitter keeps nodes from all probing
-# at the same time.
+# Each probe interval is jittered by ``SPREAD / 2`` (25 %) up or down, so that nodes do not all probe at once.
 SPREAD = 0.5
 
 
@@ -43,7 +42,11 @@ class _Member(Struct):
 
 
 class Probe:
-    """Detects network partitions by periodically checking whether a non-neighbor lacks a recent message."""
+    """Detects network partitions.
+
+    A broadcast reaches every connected member, so a peer that missed one is probably in another partition. We
+    periodically test one non-neighbor for a missed broadcast.
+    """
 
     __slots__ = (
         "_config",
@@ -73,16 +76,15 @@ class Probe:
         self._members: dict[EndpointId, _Member] = {}
         # Ordered set of the topic members that peer discovery has found, oldest first.
         self._discovered: dict[EndpointId, None] = {}
-        # Recent messages, as (time seen, id), oldest first and at most one per second. A peer that lacks such
-        # a message is probably in another partition.
+        # A sample of recent broadcasts, as (time seen, id), oldest first. We later check whether these
+        # broadcasts also reached other peers.
         self._messages: deque[tuple[float, MessageId]] = deque()
-        # The IHaves that we sent to detect partitions, oldest first. Key: the recipient. Value: the announced
-        # message id.
+        # Our unanswered probes, oldest first. Key: the probed peer. Value: the id in the IHave that we sent.
         self._probed: dict[EndpointId, MessageId] = {}
         self._joins = TokenBucket(1 / config.join_interval_s, 1)
         self._quiet_at = now
         self._has_network_changed = False
-        # The earliest time for the next call to ``note_message``, which samples one message id per second.
+        # The earliest time for the next call to ``note_message``. Calls are limited to one per second.
         self.note_at = 0.0 if config.enabled else inf
         self.due = now + self._wait(config.interval_s) if config.enabled else inf
 
@@ -139,8 +141,8 @@ class Probe:
     ) -> bool:
         """Handle a Graft; return whether we should send ``sender`` a Join to heal a partition.
 
-        We periodically announce to a non-neighbor a message that every topic member should already have. If
-        that peer requests the message, it is probably in another partition.
+        Our probes are IHaves for messages that every topic member should already have. A peer that answers a
+        probe with a Graft has missed the message, so it is probably in another partition.
         """
         if message_id is None or self._probed.get(sender) != message_id:
             return False
@@ -215,7 +217,8 @@ class Probe:
     def _pick(self, membership: HyParView) -> EndpointId | None:
         """Pick a non-neighbor to test for a network partition; return None if there is no candidate.
 
-        Peers outside the passive view are preferred, because HyParView does not normally contact them.
+        We prefer former neighbors and discovered peers that are not in the passive view, because HyParView
+        does not normally contact them.
         """
 
         def is_candidate(peer: EndpointId) -> bool:

@@ -25,7 +25,8 @@ class Request(Struct):
 class Requests(dict[EndpointId, Request]):
     """Pending Neighbor requests by peer, oldest first.
 
-    A request that times out while our own process is stalled gets another ``timeout_s`` seconds.
+    If our own process stalls past a request's deadline, the answer may be waiting unread. We then give the
+    request another ``timeout_s`` seconds.
     """
 
     __slots__ = ("_timeout_s",)

@@ -19,16 +19,18 @@ class SeenIds:
     """Ids of one topic's messages in order of arrival, kept for ``keep_s`` seconds.
 
     Under heavy load there are tens of thousands of ids. Separate objects would fragment the heap, so we pack
-    the ids into a few arrays. An entry takes 18 bytes: 8 for the arrival time and 10 for the id, truncated to
-    74 bits. At that length, an attacker cannot feasibly craft a message that matches a given id.
+    the ids into a few arrays. An entry takes 18 bytes, including its arrival time.
+
+    We keep only 74 bits of each id. That is enough to stop an attacker from crafting a message that matches a
+    given id.
     """
 
     __slots__ = ("_buckets", "_came_at", "_expired", "_keep_s", "_prefixes")
 
     def __init__(self, keep_s: float) -> None:
         self._keep_s = keep_s
-        # The stored ids, in hash buckets. Key: the first 10 bits of an id. Value: the concatenated
-        # ``id[2:10]`` of all ids in the bucket, oldest first.
+        # A hash table of truncated ids. ``id[:2]`` selects one of 1,024 buckets, and we append ``id[2:10]``
+        # to that bucket.
         self._buckets: dict[int, bytearray] = {}
         self._prefixes = array("H")  # The hash bucket of each id, oldest id first.
         self._came_at = array("d")  # the arrival time of each id, oldest first

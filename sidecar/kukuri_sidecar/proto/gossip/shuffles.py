@@ -34,15 +34,15 @@ class ShuffleBuilder:
         """Return a Shuffle for the neighbor ``target``. It lists a sample of both views, and ourselves."""
         peers = sample(self._rng, [p for p in self._active if p != target], config.shuffle_active)
         peers += sample(self._rng, list(self._passive), config.shuffle_passive)
-        # The numbers are the encoded sizes of a Shuffle's type tags, origin id, peer count and TTL.
+        # Reserve bytes for the type tags (2), origin id (32), peer count (1), TTL (1) and our own entry.
         nodes = self._fit(peers, 2 + 32 + 1 + 1 + _size(me))
         return Shuffle(me.endpoint_id, (*nodes, me), config.shuffle_walk_hops)
 
     def reply(self, to: EndpointId, count: int, *, first: PeerWithData | None = None) -> ShuffleReply:
         """Return a ShuffleReply with up to ``count`` known peers.
 
-        To recommend a peer, pass it as ``first``. Receivers that run this program assume that the first peer
-        in the list has a free neighbor slot.
+        To recommend a peer, pass it as ``first``. Receivers that run this program always prefer the head of
+        the list when they need a neighbor.
         """
         nodes = [] if first is None or 2 + 1 + _size(first) > self._max_body else [first]
         named = [to, *(node.endpoint_id for node in nodes)]

@@ -1,8 +1,10 @@
 """Source trees: one tree of shortest paths per publisher, built by flood and prune as in DVMRP (RFC 1075).
 
-A publisher's first small message is flooded. A neighbor that sends us a duplicate has another upstream peer,
-so we stop forwarding the publisher's messages to that neighbor. A neighbor that depends on us sends no
+A publisher's first message is flooded. A neighbor that sends us a duplicate got the message from someone
+else, so we stop forwarding the publisher's messages to that neighbor. A neighbor that depends on us sends no
 duplicate, so we keep forwarding to it. This builds a spanning tree without any control messages.
+
+Only messages that fit into one packet are cheap enough to flood. Larger messages use plain PlumTree.
 """
 
 from __future__ import annotations
@@ -13,12 +15,11 @@ from kukuri_sidecar.wire.gossip_messages import TREE_BYTES, Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
 # Each publisher has its own broadcast tree. We track at most this many trees across all topics. Beyond that,
-# we forget the oldest tree and flood its messages.
+# we evict the oldest tree and fall back to flooding for that publisher.
 MAX_TREES = 1_024
-# A publisher floods one message to find the shortest paths, and its next messages follow those paths. It
-# floods again after this many messages, because neighbors change.
+# A publisher rebuilds its broadcast tree after this many messages, because neighbors change over time.
 MESSAGES = 16
-# After being idle for this long, a publisher floods its next message, because the old paths may have broken.
+# A publisher rebuilds its broadcast tree after being idle for this long, because links may have broken.
 SILENCE_S = 30.0
 # If a neighbor misses a payload, we forward all payloads to it for this long, instead of relying on other
 # peers to deliver them.
@@ -46,10 +47,10 @@ class SourceTrees:
         return len(self._served)
 
     def came_again(self, message: Gossip, sender: EndpointId, now: float) -> None:
-        """Record a duplicate from ``sender``, which shows that ``sender`` has another upstream peer.
+        """Use a duplicate from ``sender`` to prune the publisher's broadcast tree.
 
-        Each publisher builds its own broadcast tree by flooding one message. A duplicate of that message
-        removes our link to ``sender`` from the tree. Other duplicates have no effect.
+        The duplicate shows that ``sender`` got the message without our help, so later messages can skip
+        ``sender``. We consider only a tree's first message, which is flooded over every link.
         """
         tree = message.tree
         if not tree or not message.id.startswith(tree) or now < self._doubted.get(sender, now):
@@ -69,13 +70,13 @@ class SourceTrees:
         return self._served.get(message.tree)
 
     def forget(self, peer: EndpointId) -> None:
-        """Resume forwarding every publisher's messages to ``peer``."""
+        """Forget which publishers' messages ``peer`` gets from other neighbors."""
         self._doubted.pop(peer, None)
         for served in self._served.values():
             served.discard(peer)
 
     def doubt(self, peer: EndpointId, now: float) -> None:
-        """Forward all payloads to ``peer`` for ``DOUBT_S`` seconds, even those that others should send it.
+        """Forward every payload to ``peer`` for ``DOUBT_S`` seconds, even if our link to it seems redundant.
 
         Call this when ``peer`` has missed a payload.
         """
@@ -100,7 +101,7 @@ class OwnTree:
     def next(self, message_id: MessageId, now: float) -> bytes:
         """Return the id of the broadcast tree that our next message should follow.
 
-        A new tree takes its id from the leading bytes of its first message's id.
+        If this message starts a new tree, the tree id is a prefix of ``message_id``.
         """
         if not self._left or now >= self._last_at + SILENCE_S:
             self._tree, self._left = bytes(message_id[:TREE_BYTES]), MESSAGES

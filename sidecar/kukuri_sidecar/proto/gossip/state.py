@@ -55,7 +55,7 @@ class TopicView(Struct, frozen=True):
 
 
 class GossipCore:
-    """All topics of one node; implements ``proto.core.Core``.
+    """The gossip state machine of one node. It manages all topics and implements ``proto.core.Core``.
 
     Remote input never raises. Wrong use by the caller raises LocalProtocolError.
     """
@@ -102,8 +102,8 @@ class GossipCore:
         self._config = config = GossipCoreConfig() if config is None else config
         self._topics: dict[TopicId, Topic] = {}
         self._past = TopicCounters()  # Summed counters of the topics that we have quit.
-        # Message ids that we saw before quitting a topic. Peers still remember these ids, so if we rejoin and
-        # publish the same message, they drop it as a duplicate.
+        # The seen message ids of topics that we have quit. After a rejoin, ``is_duplicate`` needs them to
+        # predict which messages our peers would drop as duplicates.
         self._seen_before: dict[TopicId, list[SeenIds]] = {}
         self._own_data: bytes | None = None
         self._policy = PeerPolicy({}, {})
@@ -160,7 +160,7 @@ class GossipCore:
         return tuple(self._topics)
 
     def neighbors(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
-        """Return the neighbors in a topic; none when it is not joined."""
+        """Return our neighbors in a topic, or an empty tuple if we have not joined it."""
         topic = self._topics.get(topic_id)
         return () if topic is None else tuple(topic.membership.active)
 
@@ -189,7 +189,7 @@ class GossipCore:
         )
 
     def totals(self) -> TopicCounters:
-        """Return the counters of all topics, including those that we left."""
+        """Return the counters summed over all topics, including the topics that we have left."""
         total = replace(self._past)
         for topic in self._topics.values():
             total += topic.counters
@@ -342,7 +342,7 @@ class GossipCore:
         return joined + [seen for tables in self._seen_before.values() for seen in tables]
 
     def _evict(self, now: float) -> None:
-        """Remove expired payloads and ids, and the oldest ids above ``max_seen``."""
+        """Remove expired payloads and ids. If more than ``max_seen`` ids remain, remove the oldest."""
         self._payloads.expire(now)
         tables = self._seen_tables()
         for seen in tables:

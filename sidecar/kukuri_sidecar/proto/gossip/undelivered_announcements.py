@@ -33,7 +33,7 @@ class UndeliveredAnnouncements:
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
         self._promises: deque[tuple[float, MessageId, EndpointId]] = deque(maxlen=MAX_UNKEPT)
-        # Time of each peer's last delivery, oldest first; kept only while announced payloads are missing.
+        # When each peer last sent us a payload, oldest first. Cleared once no announcement is pending.
         self._brought_at: dict[EndpointId, float] = {}
         self.due = inf
 
@@ -42,7 +42,7 @@ class UndeliveredAnnouncements:
 
     @property
     def bringers(self) -> int:
-        """Number of peers for which we remember when they last delivered a payload."""
+        """Number of peers with a recorded payload delivery."""
         return len(self._brought_at)
 
     def add(self, peer: EndpointId, message_id: MessageId, heard_at: float) -> None:
@@ -53,8 +53,8 @@ class UndeliveredAnnouncements:
     def brought(self, peer: EndpointId, now: float) -> None:
         """Record that ``peer`` delivered a payload.
 
-        We then do not penalize ``peer`` for earlier IHaves whose payloads never arrive. It may just be
-        overloaded.
+        A peer that delivers some payloads may be overloaded rather than lying. We therefore do not penalize
+        it for earlier IHaves whose payloads never arrive.
         """
         self._brought_at.pop(peer, None)
         if len(self._brought_at) >= MAX_BRINGERS:
@@ -62,7 +62,7 @@ class UndeliveredAnnouncements:
         self._brought_at[peer] = now
 
     def judge(self, seen: Container[bytes], now: float) -> dict[EndpointId, int]:
-        """Check the overdue announcements; return how many nonexistent payloads each peer announced."""
+        """Return, for each peer, how many of its announced payloads have failed to arrive in time."""
         liars: dict[EndpointId, int] = {}
         while now >= self.due:
             heard_at, message_id, peer = self._promises.popleft()

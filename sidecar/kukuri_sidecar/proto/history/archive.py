@@ -24,11 +24,11 @@ TOMBSTONE = b""
 class Archive:
     """Stores a topic's newest messages, up to ``limits``, and detects duplicates.
 
-    An evicted message leaves a tombstone, because gossip may deliver the message again until it is
-    ``live_ms`` old.
+    Gossip may redeliver a message until the message is ``live_ms`` old. An evicted message therefore leaves a
+    tombstone, which expires at that age.
 
-    The newest tombstone also serves as a watermark: we neither fetch nor store any older message. We always
-    keep that tombstone. The others expire when their messages are ``live_ms`` old.
+    The newest tombstone never expires, because it marks the start of our history. We neither fetch nor store
+    messages from before that point.
     """
 
     def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
@@ -43,9 +43,9 @@ class Archive:
         return len(self._kept)
 
     def add(self, position: bytes, content: bytes, wall_ms: int) -> bool:
-        """Store a verified message under the sort key ``position``. Return False only for a duplicate.
+        """Store a verified message under the sort key ``position``.
 
-        A message that is too old to keep is discarded, but still counts as new.
+        Returns False for a duplicate. Otherwise returns True, even if the message is too old to keep.
         """
         if position in self.rows:
             return False
@@ -71,8 +71,8 @@ class Archive:
             self.size_bytes -= len(self.rows[kept[0]])
             self._bury(kept.pop(0))
         tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # Drop tombstones dated in the future, which appear when our clock is set back. ``add`` discards any
-        # message older than the newest tombstone, so such a tombstone would block all current messages.
+        # Drop future-dated tombstones, which appear when our clock is set back. They would block all current
+        # messages, because ``add`` discards any message that is older than a tombstone.
         while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
             del self.rows[tombstones.pop()]
         while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
@@ -99,9 +99,9 @@ class Archive:
     def ranges(self) -> tuple[SeqRange, ...]:
         """Summarise the stored messages, so that a neighbour can skip them when it sends us history.
 
-        Each range is (sender, first sequence number, last sequence number). The sender is the author's id
-        plus a random number that changes when the author restarts. At most ``MAX_RANGES`` ranges are
-        returned, so the neighbour may still send some duplicates.
+        Each range is (session, first sequence number, last sequence number). A session identifies one run of
+        the author's process. At most ``MAX_RANGES`` ranges are returned, so the neighbour may still send some
+        duplicates.
         """
         ranges: list[SeqRange] = []
         for session, seq in sorted(map(numbering_of, self._kept)):

@@ -23,8 +23,7 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 # History responses are split into pages of this size, so that new gossip messages never queue behind more
 # than three packets of history.
 PAGE_BYTES = 3_500
-# This minimum interval rate-limits the history announcements, requests and responses that we send to a
-# neighbour.
+# We send a neighbour at most one history offer, one request and one response per interval of this length.
 REPEAT_S = 1.0
 # We request history from each neighbour at this interval, to recover messages that gossip missed.
 REFRESH_S = 300.0
@@ -32,7 +31,10 @@ SILENCE_S = 5.0  # A history request may be retried after this long without a re
 
 
 class _Partner(Struct):
-    """Tracks the exchange of past messages with one neighbour. Unscheduled actions have the time ``inf``."""
+    """Tracks the exchange of past messages with one neighbour.
+
+    In the ``*_at`` fields, ``inf`` means "not scheduled" and ``-inf`` means "has never happened".
+    """
 
     offer_at: float
     request_at: float = inf
@@ -62,7 +64,7 @@ class HistoryExchange(Struct):
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
-        """Start or restart the history sync with ``peer``, by announcing that we store past messages."""
+        """Reset our state for ``peer``, and schedule a message that invites it to fetch our history."""
         self.partners[peer] = _Partner(offer_at=now)
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -77,8 +79,8 @@ class HistoryExchange(Struct):
     def on_request(self, peer: EndpointId, request: HistoryRequest, now: float) -> None:
         """Start answering the history request of ``peer``, abandoning any earlier request from that peer.
 
-        A peer that requests history also stores it, and may have messages that we lack. So we schedule a
-        request to ``peer`` too, unless one is already scheduled.
+        The request shows that ``peer`` keeps its own archive, which may have messages that we lack. So we
+        schedule a request to ``peer`` too, unless one is already scheduled.
         """
         if partner := self.partners.get(peer):
             partner.request, partner.unsent = request, None
@@ -112,7 +114,8 @@ class HistoryExchange(Struct):
     def deadline(self) -> float:
         """Return the deadline for the next ``poll``.
 
-        While congestion blocks a send, the result is earlier than the current time.
+        The deadline stays in the past while congestion blocks a send. The caller must pause between polls to
+        avoid a busy loop.
         """
         times = (min(one.offer_at, self._request_at(one), one.answer_at) for one in self.partners.values())
         return min(times, default=inf)
@@ -120,10 +123,10 @@ class HistoryExchange(Struct):
     def poll(
         self, now: float, wall_ms: int, may_send: Callable[[EndpointId], bool]
     ) -> Iterator[tuple[EndpointId, HistoryRequest | HistoryPage | None]]:
-        """Yield (neighbour, message) for each history request or response page that is due.
+        """Yield (neighbour, message) for each history request, response page or offer that is due.
 
-        (neighbour, None) asks the caller to tell that neighbour that we store past messages. A neighbour is
-        skipped while ``may_send(neighbour)`` is false.
+        An offer invites the neighbour to fetch our history, and is yielded as (neighbour, None). A neighbour
+        is skipped while ``may_send(neighbour)`` is false.
         """
         # Visit the neighbours in order of their request deadlines, so that none is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):

@@ -7,7 +7,7 @@ from kukuri_sidecar.wire.envelope import Envelope, parse_envelope, verify_envelo
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, position_at, position_of
 
 PATIENCE_S = 1.5  # If a history response stalls for this long, we also ask the next neighbour.
-# A history response counts as stalled once it falls ``PATIENCE_S`` seconds behind this transfer rate.
+# A history response counts as stalled if its transfer rate stays below this value.
 SLOW_BYTES_PER_S = 32_768
 
 

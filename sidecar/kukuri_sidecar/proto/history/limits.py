@@ -7,7 +7,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 LONGEST_HOURS = 8_760
-# The count is capped because each history request scans all of a topic's messages on the event loop.
+# Limit on stored messages per topic. Each history request scans them all, which blocks the event loop.
 MAX_MESSAGES = 10_000
 MAX_BYTES = 64 << 20  # The size is capped because a topic's whole history is held in memory.
 MAX_TOMBSTONES = 10_000

@@ -34,19 +34,21 @@ TAU_S = 0.7  # Initial query interval, as in ``Discoverer::new_interactive`` of 
 # A node suppresses its mDNS answer once this many other nodes have answered the same query. The Rust crate
 # swarm-discovery uses the same threshold.
 ENOUGH_ANSWERS = 2
-# Each node delays its mDNS answer by a random time of up to ``ANSWER_DELAY_S * nodes / ENOUGH_ANSWERS``. The
-# answer rate is thus the same for any number of nodes. swarm-discovery calls this constant RESPONSE_DELAY.
+# Base value of the random delay before an mDNS answer. We scale it with the number of nodes, so that answers
+# on a large network do not all come at once. swarm-discovery calls this constant RESPONSE_DELAY.
 ANSWER_DELAY_S = 0.1
 LEAST_DELAY_S = 0.001  # Minimum delay of an answer, so that simultaneous queries share one answer.
 # A node that has just answered an mDNS query delays its next answer, so that other nodes get a turn. The
 # extra delay is at most ``MAX_EXTRA_DELAYS * ANSWER_DELAY_S``.
 MAX_EXTRA_DELAYS = 10
-# An unanswered initial mDNS query is repeated after this long. iroh nodes normally answer within 0.1 s.
+# The first query after startup or a backoff reset is repeated if nobody answers within this time. iroh nodes
+# normally answer within 0.1 s.
 REPEAT_S = 0.25
 # Duration of an endpoint lookup. All mDNS queries that we send during this time ask for that endpoint.
 WANTED_S = 3.0
 REST_S = 40.0  # The query interval backs off up to this value, a third of our mDNS record's TTL.
-MESSAGES_PER_S = 32.0  # Receive rate limit for all senders together; excess messages are dropped unparsed.
+# Rate limit on inbound messages from all senders together. We drop the excess without parsing it.
+MESSAGES_PER_S = 32.0
 MESSAGES_BURST = 64.0
 
 
@@ -69,11 +71,11 @@ class AnnounceRecord(Struct, frozen=True):
 class Look(Struct, frozen=True):
     """Tells the state machine to send an mDNS query soon and to reset the query backoff.
 
-    Send this event to look up an endpoint, or after a network change.
+    Use this event to look up an endpoint, or after a network change.
     """
 
-    # The endpoint to look up, or None for a general query. Normally only a few nodes answer each query, but a
-    # node that the query names always answers. Rust iroh nodes do not support this extension.
+    # The endpoint to look up, or None for a general query. Normally only a few nodes answer each query, but
+    # the wanted endpoint always answers. Rust iroh nodes do not support this extension.
     wanted: EndpointId | None = None
 
 
@@ -130,7 +132,8 @@ class LocalCore:
         self._answer: bytes | None = None
         self._pause_s = TAU_S
         self._asked_at = self._announced_at = -inf
-        self._ask_at = -inf  # Our next query is due at this time. A query from another node postpones it.
+        # When our next query is due; -inf means immediately. A query from another node postpones ours.
+        self._ask_at = -inf
         self._repeat_at = inf  # Our last query is repeated at this time if it is still unanswered.
         # Our answer to the pending query is due at this time, which is inf if no query is pending.
         self._answer_at = inf
@@ -189,18 +192,17 @@ class LocalCore:
         if now >= self._ask_at:
             out.append(self._ask(now))
             self._ask_at = inf
-            # If the query interval has not backed off yet, schedule a quick retry in case nobody answers.
+            # If the query interval has its initial value, schedule a quick retry in case nobody answers.
             if self._pause_s == TAU_S:
                 self._repeat_at = now + REPEAT_S
                 self._heard.clear()
             if now >= self._announced_at + TAU_S:
                 self._schedule_answer(None, now)
             else:
-                # Skip the announcement that normally follows our query, because we have just sent one. Only
-                # the first few nodes get to answer a query, so a repeat could take another node's turn.
+                # We normally answer our own query, to advertise our record. Skip that step, because we have
+                # just multicast the record. A repeat could make another node cancel its answer.
                 self._finish_query(now)
-        # Nodes take turns answering. With fewer nodes each answers more often, so we give records a shorter
-        # lifetime. Removing one record can therefore expire others, so we loop.
+        # A smaller cache has a shorter record lifetime (see ``_life_s``), so check again after each removal.
         while now >= self._expires_at():
             out += [EndpointGone(peer) for peer in self.cache.expire(self._life_s(), now)]
         return out
@@ -275,8 +277,8 @@ class LocalCore:
     def _answer_delay_s(self) -> float:
         """Return how long to delay our answer, so that other nodes can answer first.
 
-        With at most ``ENOUGH_ANSWERS`` nodes, every node must answer anyway. We then skip the delay, unlike
-        the crate swarm-discovery.
+        We cancel our answer if ``ENOUGH_ANSWERS`` other nodes answer during the delay. If there are too few
+        nodes for that, we skip the delay, unlike the crate swarm-discovery.
         """
         nodes = len(self.cache) + 1
         if nodes <= ENOUGH_ANSWERS:
@@ -295,8 +297,8 @@ class LocalCore:
     def _life_s(self) -> float:
         """Return how long a cached mDNS record stays valid, which is at least ``TTL_S``.
 
-        Nodes take turns answering queries, so each node answers less often on a larger network. A record
-        expires when its node has missed about three turns.
+        To limit traffic, only ``ENOUGH_ANSWERS`` nodes answer each query. On a larger network we therefore
+        hear from each node less often. The lifetime is three times the expected gap between a node's answers.
         """
         return max(TTL_S, 3 * REST_S * (len(self.cache) + 1) / ENOUGH_ANSWERS)
 

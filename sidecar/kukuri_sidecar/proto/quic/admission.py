@@ -1,7 +1,7 @@
-"""Admission of datagrams without a known connection: accept, Retry, refuse, reset or drop.
+"""Decides what to do with a datagram that matches no connection: accept, Retry, refuse, reset or drop.
 
-The cheap checks run first: sending a Retry takes 18 us and keeps no state, whereas accepting an Initial and
-creating its connection takes 1.7 ms.
+Creating a connection takes 1.7 ms, so all checks run before that step. Under load we first send a Retry,
+which takes only 18 us and keeps no state.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ VERSION_NEGOTIATIONS_PER_S = 10
 RESETS_PER_S = 10  # Stateless resets have a low rate limit, because they may go to a spoofed address.
 # Checking whether a datagram is a stateless reset scans all connections, so these checks are rate-limited.
 RESET_CHECKS_PER_S = 100
-REFUSALS_PER_S = 40  # This limit on CONNECTION_REFUSED replies equals the default handshake rate limit.
+REFUSALS_PER_S = 40  # Rate limit on our CONNECTION_REFUSED replies.
 MAX_PREFIXES = 512  # Size of the LRU table that holds one handshake rate limiter per IP prefix.
 
 Address = tuple[str, int]

@@ -4,12 +4,13 @@ This is a security boundary. aioquic grants credit as soon as data arrives in or
 never reads it, and buffers 512 KiB per epoch before the peer is authenticated. We enforce these limits:
 
 - The peer may send one window beyond what the application has consumed, per stream and per connection.
-- The total size of the reassembly buffers is at most the connection window, because gaps use up credit too.
+- All reassembly buffers together, including their gaps, fit into the connection window.
 - A stream buffers at most 256 out-of-order byte ranges. aioquic alone would allow 64 ranges plus one for each
   buffered KiB.
 - Each epoch accepts at most 64 KiB of CRYPTO data in total, and buffers at most 64 out-of-order byte ranges.
 
-We grant credit in steps of half a window, which costs one small frame per 128 KiB of a stream.
+We grant credit in steps of half a window. With the default stream window of 256 KiB, we send one
+MAX_STREAM_DATA frame per 128 KiB.
 """
 
 from __future__ import annotations
@@ -43,8 +44,8 @@ if TYPE_CHECKING:
     from aioquic.quic.events import ConnectionTerminated
     from aioquic.quic.packet_builder import QuicPacketBuilder
 
-# Limit on the out-of-order byte ranges buffered per stream. It is ample for honest peers: losing every second
-# packet of a 256 KiB window leaves 109 ranges.
+# Limit on the out-of-order byte ranges buffered per stream. It is ample for honest peers: a 256 KiB window
+# holds 218 packets of 1,200 bytes, so losing every second packet leaves 109 ranges.
 MAX_RANGES = 256
 # Limit on CRYPTO data per encryption level. Even a post-quantum ClientHello needs only 2 KiB.
 MAX_CRYPTO_BYTES = 64 << 10
@@ -77,8 +78,8 @@ class _Reading:
 class BoundedConnection(QuicConnection):
     """A QUIC connection with bounded buffers.
 
-    For flow control, the caller must call ``delivered`` for each stream data event and ``ended`` for each
-    stream reset event.
+    For flow control, the caller must report each stream data event to ``delivered()`` and each stream reset
+    event to ``ended()``.
     """
 
     tls: RawKeyContext  # The TLS context does not exist until aioquic calls ``_initialize``.
@@ -90,7 +91,7 @@ class BoundedConnection(QuicConnection):
         # The keyword arguments are typed Any because they go to the base class unchanged.
         super().__init__(**arguments)
         self.acks_arrived = False
-        # The delay of the peer's latest ACK, counted from when the oldest newly acknowledged packet arrived.
+        # Our estimate of how long the peer held back its latest ACK.
         self.answer_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
@@ -180,7 +181,7 @@ class BoundedConnection(QuicConnection):
             for keys in (pair.recv, pair.send):
                 keys._setup_cb = keys._teardown_cb = NoCallback
         for space in self._spaces.values():
-            space.sent_packets.clear()  # The packets' delivery callbacks hold references to this connection.
+            space.sent_packets.clear()  # Break the reference cycle through the packets' delivery callbacks.
         library._QuicConnection__frame_handlers = {}
         library._loss._send_probe = None
         library.tls.alpn_cb = library.tls.received_extensions_cb = library.tls.update_traffic_key_cb = None
@@ -316,7 +317,7 @@ class BoundedConnection(QuicConnection):
     def acknowledge_late(self) -> None:
         """Raise our ACK delay to ``late_ack_s``, so that more ACKs can be piggybacked on data.
 
-        Loss detection then assumes that the peer uses the same delay.
+        Call this only if the peer raises its delay too, because our loss detection will expect late ACKs.
         """
         self._ack_delay = self._loss.max_ack_delay = self._limits.late_ack_s
 
@@ -385,10 +386,10 @@ class BoundedConnection(QuicConnection):
         return stream_id
 
     def send(self, stream_id: int, data: bytes, *, is_end: bool) -> bool:
-        """Queue data; return False when the sending side has ended (reset, stopped or fully acknowledged).
+        """Queue data on a stream. Return False if the stream was reset, stopped or fully closed.
 
         Raises LimitReached if the unacknowledged data would exceed ``max_stream_backlog_bytes``. Raises
-        LocalProtocolError if a FIN is already queued or the stream is not open for sending.
+        LocalProtocolError if the stream was never opened, is receive-only, or is still closing after our FIN.
         """
         if self._stream_can_send(stream_id) and self._stream_is_discarded(stream_id):
             return False
@@ -475,8 +476,8 @@ class BoundedConnection(QuicConnection):
         delay_s = (buf.pull_uint_var() << self._remote_ack_delay_exponent) / 1e6
         # Typed Any because ``sent_time`` is declared optional, although it is always set here.
         sent: Any = self._spaces[context.epoch].sent_packets
-        # We want the longest time that any packet waited at the peer for this ACK. The ACK Delay field gives
-        # the wait of the newest packet, so add the time between sending the oldest and the newest.
+        # The ACK Delay field applies to the newest acknowledged packet. To estimate the delay for the oldest
+        # packet, add the difference between their send times.
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
         self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)
@@ -500,8 +501,8 @@ class BoundedConnection(QuicConnection):
         if len(self._crypto_streams[context.epoch].receiver._ranges) > MAX_CRYPTO_RANGES:
             raise _broken(frame_type, "too many gaps in the handshake", QuicErrorCode.CRYPTO_BUFFER_EXCEEDED)
 
-    # aioquic emits no event for a STOP_SENDING that arrives after our FIN. Emit the event here, because the
-    # application may still be waiting for its data to be acknowledged.
+    # aioquic emits no event for a STOP_SENDING that arrives after our FIN. Emit the event here, or the
+    # application could keep waiting for the delivery of data that the peer has rejected.
     def _handle_stop_sending_frame(self, context: QuicReceiveContext, frame_type: int, buf: Buffer) -> None:
         start = buf.tell()
         stream_id, code = buf.pull_uint_var(), buf.pull_uint_var()
@@ -533,7 +534,7 @@ class BoundedConnection(QuicConnection):
         self, builder: QuicPacketBuilder, space: QuicPacketSpace, stream: QuicStream
     ) -> None:
         if stream.max_stream_data_local_sent != stream.max_stream_data_local:
-            # A window of 0 stops aioquic from raising MAX_STREAM_DATA by itself; only ``consume`` raises it.
+            # Disable aioquic's automatic MAX_STREAM_DATA increases, so that only ``consume()`` grants credit.
             stream.max_stream_data_local_window = 0
             super()._write_stream_limits(builder, space, stream)
 

@@ -1,11 +1,11 @@
 """Loss-tolerant congestion control: models the path instead of halving the window on every random loss.
 
-    window = gain * bandwidth * minimum RTT / (1 - chance loss)
+    window = gain * bandwidth * minimum RTT / (1 - random loss rate)
 
 - The gain is a factor that cycles around 1 to probe for more bandwidth, as in BBR.
 - The bandwidth is the highest delivery rate of the last 10 round trips ("rounds").
-- Chance loss is the path's random loss rate. We estimate it as the lowest loss rate of the recent rounds,
-  because random loss occurs in every round and congestion loss does not.
+- The random loss rate (``chance_loss``) is estimated as the lowest loss rate of the recent rounds, because
+  random loss occurs in every round and congestion loss does not.
 
 The window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
 acknowledged at once.
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 NAME = "bwmodel"
 
 STARTUP_GAIN = 2.9  # This gain doubles the sending rate every round during start-up, like BBR's 2/ln 2.
-# During start-up, a round counts as progress if the bandwidth grows by this factor. Start-up ends after
-# STARTUP_PLATEAU_ROUNDS rounds without progress (BBR draft section 4.3.1).
+# Start-up ends when the bandwidth estimate grows by less than 25 % over three round trips (BBR draft section
+# 4.3.1).
 STARTUP_GROWTH = 1.25
 STARTUP_PLATEAU_ROUNDS = 3
 # This loss rate ends the start-up phase; we assume that random loss is never so high.
@@ -53,11 +53,13 @@ CHANCE_LOSS_TOLERANCE = 0.02
 MAX_CHANCE_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
 ROUNDS = 10  # We estimate bandwidth, random loss and ACK aggregation over this many recent round trips.
-# We assume that the bottleneck queue has overflowed if the loss rate of a round trip exceeds
+# We assume that the bottleneck queue has overflowed if a round trip loses too many packets:
 #
-#     OVERRUN_FACTOR * random_loss_rate + OVERRUN_LOSS + OVERRUN_SIGMAS * standard_deviation
+#     allowed = (OVERRUN_FACTOR * random_loss_rate + OVERRUN_LOSS) * packets
+#     overflowed = lost > allowed + OVERRUN_SIGMAS * sqrt(allowed)
 #
-# Without the last term, false alarms delayed small flows by seconds at 5 % random loss.
+# The last term is a margin for statistical noise. Without it, false alarms delayed small flows by seconds at
+# 5 % random loss.
 OVERRUN_FACTOR, OVERRUN_LOSS, OVERRUN_SIGMAS = 2.0, 0.05, 3.0
 # After a queue overflow we cap the window at ``OVERRUN_CUT * window``, as in BBRv2. Each round trip then
 # multiplies the cap by CEILING_GROWTH and adds one packet, so the window recovers within 20 round trips.
@@ -91,7 +93,7 @@ class BandwidthModel(QuicCongestionControl):
         self._bursts: list[int] = []
         self._burst = self._most_at_once = 0
         self._acked_at = -inf
-        self._losses: list[float] = []  # Loss rate of each recent round that had enough packets to measure.
+        self._losses: list[float] = []  # Loss rate of each recent round trip that had enough packets.
         self._cycle = 0
         self._ceiling = inf  # Cap on the window. We lower the cap when the bottleneck queue overflows.
         self._is_startup = True
@@ -103,7 +105,7 @@ class BandwidthModel(QuicCongestionControl):
         self.bytes_in_flight += packet.sent_bytes
 
     def on_packets_expired(self, *, packets: Iterable[QuicSentPacket]) -> None:
-        """Remove packets that will never be acknowledged from the bytes in flight, but count no loss."""
+        """Stop counting the packets as in flight, without treating them as lost."""
         for packet in packets:
             self.bytes_in_flight -= packet.sent_bytes
 
@@ -159,8 +161,8 @@ class BandwidthModel(QuicCongestionControl):
         best = max(self._bandwidths)
         chance_loss = min(self._losses, default=0.0)
         # An application-limited round underestimates the bandwidth, so it must not shrink the window or end
-        # start-up. But if the round's loss rate exceeds the random loss rate, the path is congested and we
-        # treat the round like any other.
+        # start-up. The exception is a round whose loss rate exceeds the recent minimum (``chance_loss``),
+        # because the extra loss indicates congestion.
         is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:

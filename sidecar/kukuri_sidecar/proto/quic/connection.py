@@ -1,7 +1,7 @@
 """One connection of the endpoint: its phases, timers and bookkeeping around aioquic.
 
     HANDSHAKING --> LIVE --> CLOSED
-         '--------------------^        (inbound: refused or timed out; dial: every candidate failed)
+         '--------------------^        (the handshake failed or timed out)
 
 An inbound connection is LIVE once the client is authenticated. An outbound connection is LIVE only when
 HANDSHAKE_DONE arrives, because a TLS 1.3 client finishes before the server has accepted the client's key.
@@ -53,11 +53,11 @@ KEEP_ALIVE_JITTER = 0.2  # The keep-alive interval varies randomly by up to this
 # Send a PING once this many of our ACK-only packets are unacknowledged. The PING elicits an ACK, which lets
 # aioquic free its records of those packets.
 PING_AT_PURE_ACKS = 64
-# Limit on our unacknowledged ACK-only packets; exceeding it closes the connection. aioquic keeps a record of
-# each packet, and this many records (1.2 MB) can build up in about 10 s.
+# We close the connection if the peer leaves more than this many of our ACK-only packets unacknowledged.
+# aioquic keeps a record of each packet, so a peer that never sends ACKs could cost us 1.2 MB every 10 s.
 MAX_PURE_ACKS = 2_048
-# After a network change we ping the peer, and close the connection if no reply arrives within this time. The
-# timeout is short so that we can reconnect within 3 s.
+# After a network change we ping the peer, and close the connection if no reply arrives within this time. We
+# aim to recover from a network change in 3 s, so this leaves half of that time for reconnecting.
 PROOF_S = 1.5
 PROOF_RTTS = 5.0  # On a slow path the ping timeout is this many RTTs, to allow for a retransmission.
 # Close reasons are truncated to this length, because aioquic raises if the frame does not fit in a packet.
@@ -153,7 +153,7 @@ class ConnectionCore:
         newest = quic.newest_packet if may_move else -1
         try:
             quic.receive_run(run, address if self.inbound else VIRTUAL, now)
-        except Exception:  # An exception in aioquic must end only this connection, not the node.
+        except Exception:  # If aioquic raises, close this connection instead of crashing the process.
             paths.responder = paths.responder or address
             self._break()
             return
@@ -205,7 +205,11 @@ class ConnectionCore:
                 self._table.events.append(Progressed(self))
 
     def on_timer(self, now: float, ping_until: float) -> None:
-        """Handle expired timers. A keep-alive that would be due by ``ping_until`` is sent early."""
+        """Handle expired timers.
+
+        If the next keep-alive is due between ``now`` and ``ping_until``, send it now. Sending early lets
+        several connections share one wake-up.
+        """
         quic = self._quic
         if self.phase is Phase.HANDSHAKING:
             if now >= self._deadline:
@@ -271,16 +275,15 @@ class ConnectionCore:
         if self.phase is Phase.HANDSHAKING:
             self.due = min(timer, self._deadline, self._paths.stalls_at(self._table.limits.dial_stall_s))
         else:
-            # ``_liveness_due`` caches the time of the next keep-alive or dead-peer timeout. Traffic can only
-            # postpone these events. So if aioquic's timer precedes the cached time, we need not refresh the
-            # cache.
+            # ``_liveness_due`` is a cached lower bound on the next keep-alive or dead-peer timeout. Recompute
+            # it only if it would be the next timer to fire.
             if timer >= self._liveness_due:
                 self._liveness_due = min(self.ping_at, self._dead_at)
             self.due = min(timer, self._liveness_due)
         if migration is not None:
             self.due = min(self.due, migration.due)
-        # aioquic may have issued connection ids, and ``migration.transmit`` may have returned to the previous
-        # path after a timeout. Collect the resulting events.
+        # Sending can produce events: aioquic may issue connection ids, and a timed-out migration falls back
+        # to the old path.
         if quic.has_events or probes:
             self.collect(now)
         return flight + trials if dial is None else [*probes, *dial.route(flight), *trials]
@@ -497,8 +500,9 @@ class ConnectionCore:
     def try_paths(self, addresses: Iterable[Address], *, is_mutual: bool = False) -> None:
         """Ping alternative addresses of the peer, and migrate to the first address that answers.
 
-        ``is_mutual`` means that the peer pings us at the same time (hole punching). Only a client can migrate
-        (RFC 9000 section 9), so a server pings only if ``is_mutual`` is set, just to open its own NAT.
+        Set ``is_mutual`` for hole punching, where both sides ping at the same time.
+
+        A server cannot migrate (RFC 9000 section 9). It pings only during hole punching, to open its NAT.
         """
         if self.phase is Phase.LIVE and not self.is_closed:
             self._paths.try_out(addresses, is_mutual=is_mutual)
@@ -515,9 +519,9 @@ class ConnectionCore:
         return tuple(self._quic.announced.values()) if self.is_iroh and not self.inbound else ()
 
     def probe(self, addresses: Iterable[Address], now: float, *, own: Sequence[SocketAddr] = ()) -> None:
-        """Probe other ``addresses`` of the iroh server, and migrate to the first address that answers.
+        """Probe alternative ``addresses`` of an iroh peer that we dialled; migrate to the first that answers.
 
-        For hole punching, pass our addresses as ``own``. We then ask the server to probe them.
+        For hole punching, pass our addresses as ``own``. We then ask the peer to probe us too.
         """
         is_open = self.phase is Phase.LIVE and not self.is_closed
         if is_open and self._paths.probe(addresses, own, self._table.rng, now):

@@ -33,7 +33,7 @@ class QuicCounters(Struct):
     resets_sent: int = 0
     resets_received: int = 0
     datagram_frames: int = 0  # incoming QUIC DATAGRAM frames that we dropped because they were too long
-    dropped_writes: int = 0  # sends on a stream or connection that had ended
+    dropped_writes: int = 0  # writes that we discarded because the stream or connection had ended
 
     library_errors: int = 0  # exceptions raised by aioquic, each of which ended a connection
     timer_spins: int = 0  # how often aioquic set an already expired timer, which we postponed by 1 ms

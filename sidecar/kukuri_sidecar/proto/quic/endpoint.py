@@ -328,8 +328,9 @@ class EndpointCore:
     def _has_room_for(self, host: str) -> bool:
         """Return whether another inbound connection from ``host`` is allowed.
 
-        Loopback has no limit. Private addresses have the per-IP limit but no per-subnet limit, because many
-        honest peers on a LAN share one /24.
+        All relayed peers share one limit. A public address is limited per IP and per subnet. A private
+        address is limited only per IP, because many honest peers on a LAN share one /24. Loopback has no
+        limit.
         """
         most = self._limits.max_connections_per_ip
         if is_mapped(host):

@@ -61,7 +61,10 @@ class StreamData(Struct):
 
 
 class StreamReset(Struct, frozen=True):
-    """The peer sent RESET_STREAM. Do not call ``consume``: the flow control credit is already released."""
+    """The peer sent RESET_STREAM.
+
+    The stream's flow control credit is already released. Do not release it again with ``connection.consume``.
+    """
 
     connection: ConnectionCore
     stream_id: int

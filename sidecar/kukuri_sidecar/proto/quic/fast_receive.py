@@ -35,7 +35,7 @@ SHORT_HEADER = 0x40  # A short header starts with the bits 01 (RFC 9000 section 
 SAMPLE_AT, SAMPLE_BYTES = 4, 16
 MASK_BYTES = 16
 STREAM_WITHOUT_END, ACK = 0x08, 0x02
-# The RTT-dependent idle timeout is cached for this long, because computing it takes 2 us.
+# The RTT-dependent idle timeout is cached for this long, which saves 2 microseconds on every packet.
 IDLE_REFRESH_S = 1.0
 # Send an ACK without delay after this many packets, so that a fast sender does not exhaust its window.
 ACK_AT_PACKETS = 64
@@ -99,7 +99,7 @@ class FastReceive(MultipathConnection):
     _rides_at = inf  # From this time on, the pending ACK may be piggybacked on outgoing data.
     _idle_s = 0.0
     _idle_at = -1e9
-    # The latest stream data event. We append new data to it while it is the last event in the queue.
+    # The latest stream data event. We keep appending data to this event until another event is queued.
     _run: StreamRun | None = None
 
     def _arm_receiving(self) -> Any:
@@ -113,10 +113,11 @@ class FastReceive(MultipathConnection):
         return self._receiving
 
     def acknowledge_late(self) -> None:
-        """Raise the ACK delay to ``late_ack_s``, even for full-sized datagrams.
+        """Raise the ACK delay for light traffic to ``late_ack_s``.
 
-        We still use the short delay once more than 4 packets (``LONE_PACKETS``) await an ACK. A peer that
-        runs this program therefore does not stall, because its minimum congestion window is 16 packets.
+        By default, one full-sized datagram triggers an early ACK. After this call, it takes 5 packets of any
+        size. A peer that runs this program never stalls before the fifth packet: its congestion window is at
+        least 16 packets.
         """
         super().acknowledge_late()
         self._full_bytes = inf
@@ -155,9 +156,11 @@ class FastReceive(MultipathConnection):
     def _take_packets(self, run: Sequence[bytes], at: int, masks: bytes, addr: Any, now: float) -> int:
         """Process datagrams on the fast path, starting at ``run[at]``; return the first unprocessed index.
 
-        We stop before a packet that only aioquic can handle. We also stop after a packet that contains
-        anything but in-order stream data. Such a packet may change the connection's state, which we read only
-        once, before the loop.
+        We return early in two cases:
+
+        - The next packet needs aioquic's slow path.
+        - The packet just processed held something other than in-order stream data. It may have changed the
+          connection's state, so the checks before the loop must run again.
         """
         keys, space = self._receiving
         path = self._network_paths[0]
@@ -284,14 +287,16 @@ class FastReceive(MultipathConnection):
             ):
                 space.ack_at = now
             elif space.ack_at > soon and (
-                # Acknowledge sooner in three cases: many packets await an ACK; the peer may need the ACK to
-                # send more; or a gap in the packet numbers suggests a loss.
+                # Acknowledge sooner if:
+                # - many packets await an ACK,
+                # - the last datagram was full, so the peer probably has more data waiting, or
+                # - a gap in the packet numbers suggests a loss.
                 after > LONE_PACKETS or self._last_bytes >= self._full_bytes or begin != expected
             ):
                 space.ack_at = soon
 
     def _would_stall_slow_start(self, number: int) -> bool:
-        """Return whether a nearby peer is starting a bulk transfer, so that we should not delay our ACK."""
+        """Return whether the peer is starting a bulk transfer on a low-RTT path and needs prompt ACKs."""
         is_starting = number < SLOW_START_PACKETS and self._last_bytes >= FULL_BYTES
         return is_starting and (self.rtt_s or inf) < SHORT_RTT_S
 

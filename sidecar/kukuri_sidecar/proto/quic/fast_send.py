@@ -78,7 +78,8 @@ class FastConnection(FastReceive):
     def _streams_to_serve(self) -> deque[Any] | None:
         """Return the streams that have data to send, in sending order.
 
-        Returns None if the caller must fall back to aioquic, which can send all frame types.
+        Returns None if the connection has work that the fast path cannot do, such as sending a PING. The
+        caller must then fall back to aioquic.
         """
         path = self._network_paths[0]
         if (
@@ -95,8 +96,8 @@ class FastConnection(FastReceive):
         ):
             return None
         for limit in (self._local_max_streams_uni, self._local_max_streams_bidi):
-            # Check whether aioquic would send MAX_STREAMS now. It does so once the unannounced credit exceeds
-            # the peer's remaining credit.
+            # Fall back to aioquic if a MAX_STREAMS frame is due. It is due once the increase (value - sent)
+            # exceeds the number of streams that the peer may still open (sent - used).
             if limit.sent != limit.value and limit.value - limit.sent > limit.sent - limit.used:
                 return None
         if self._has_new_cids:
@@ -186,7 +187,8 @@ class FastConnection(FastReceive):
         self, delivery: QuicDeliveryState, connection_id: QuicConnectionId
     ) -> None:
         super()._on_new_connection_id_delivery(delivery, connection_id)
-        self._has_new_cids = True  # If the NEW_CONNECTION_ID frame was lost, the id has to be sent again.
+        # The frame may have been lost, so check for unsent connection ids the next time we send.
+        self._has_new_cids = True
 
     def _probe(self, size: int, pair: Any, space: QuicPacketSpace, now: float) -> list[tuple[bytes, Any]]:
         """Build a path MTU probe, which is a PING padded to ``size`` bytes.
@@ -317,8 +319,8 @@ class FastConnection(FastReceive):
             header = prefix + (number & 0xFFFF).to_bytes(NUMBER_BYTES, "big")
             bodies.append(encrypt((iv ^ number).to_bytes(12, "big"), content, header))
             size = overhead + len(content)
-            # Register the packet for loss recovery, as aioquic's ``on_packet_sent`` would. It is typed Any
-            # because SentPacket imitates aioquic's QuicSentPacket without subclassing it.
+            # Register the packet for loss recovery, as aioquic's ``on_packet_sent`` would.
+            # We need Any because SentPacket imitates aioquic's QuicSentPacket without subclassing it.
             sent: Any = SentPacket(number, now, size, pieces, space, acks_up_to)
             sent_packets[number] = sent
             number += 1

@@ -1,7 +1,7 @@
-"""Source hashes of the aioquic internals that we depend on, which show what to review on an upgrade.
+"""Source hashes of the aioquic internals that we depend on.
 
-``changed_sources`` compares the installed aioquic with these hashes. Only tests call it, because it takes 12
-ms and the frozen executable contains no source code.
+After an aioquic upgrade, ``changed_sources`` lists the methods that changed and need review. Only tests run
+this check: it would add 12 ms to start-up, and the frozen executable has no source code to hash.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._parse_transport_parameters": "935255367c42f69c",
     # Our override derives the stateless reset tokens from a key, so that they survive a restart.
     "QuicConnection._replenish_connection_ids": "73b127efb89c53a3",
-    # We override ``_serialize_transport_parameters`` to append the multipath parameters. The base method must
-    # serialize our stream limits and stateless reset token.
+    # We override ``_serialize_transport_parameters`` to append the multipath parameters. We assume that
+    # aioquic serializes our stream limits and stateless reset token.
     "QuicConnection._serialize_transport_parameters": "fac010c263a2f8fe",
-    # We override ``_write_connection_limits`` to add iroh's REACH_OUT frames. The base method must not
-    # increase MAX_DATA while ``_local_max_data_window`` is 0, because we grant that credit ourselves.
+    # We override ``_write_connection_limits`` to add iroh's REACH_OUT frames. We also manage MAX_DATA
+    # ourselves, and assume that aioquic never raises it while ``_local_max_data_window`` is 0.
     "QuicConnection._write_connection_limits": "b9e3e2dbb3ec1d23",
     # Our override grants stream credit only for data that the application has consumed.
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
@@ -69,7 +69,7 @@ _RELIED_ON: dict[str, str] = {
     # Multipath's PATH_RETIRE_CONNECTION_ID is RETIRE_CONNECTION_ID plus a path id, so we reuse aioquic's
     # handler.
     "QuicConnection._handle_retire_connection_id_frame": "4f53abae92fa4017",
-    # This method must work with our SentPacket and Pacer classes in place of aioquic's own.
+    # We assume that ``_on_packets_lost`` works with our SentPacket and Pacer classes in place of aioquic's.
     "QuicPacketRecovery._on_packets_lost": "7cf8441848816925",
     # We rely on this method storing the final size of a reset stream in ``highest_offset``.
     "QuicStreamReceiver.handle_reset": "52ba18809c3b0367",
@@ -95,22 +95,22 @@ _BYPASSED: dict[str, str] = {
     "QuicConnection.receive_datagram": "4b3aa9d04b3743d7",
     # Our fast path reimplements this method in ``FastConnection.datagrams_to_send``.
     "QuicConnection.datagrams_to_send": "5990def33ef4e27d",
-    # Our ``FastConnection.get_timer`` reimplements aioquic's ``get_timer``.
+    # If ``get_timer`` changes, update our reimplementation in ``FastConnection.get_timer``.
     "QuicConnection.get_timer": "53338a53f5b2ccf2",
-    # Our ``FastReceive._take_others`` reimplements aioquic's ``_payload_received``. In addition, multipath.py
-    # overrides ``_payload_received`` to handle PATH_ACK frames.
+    # If ``_payload_received`` changes, review two places: our reimplementation (``FastReceive._take_others``)
+    # and our override for PATH_ACK frames (multipath.py).
     "QuicConnection._payload_received": "1acd0a264a3dc653",
-    # fast_send.py reimplements aioquic's ``_write_application``; see ``_streams_to_serve()`` and ``_fly()``.
+    # If ``_write_application`` changes, review how fast_send.py selects streams and fills packets.
     "QuicConnection._write_application": "735954792c67a335",
     # Our fast path reimplements this method in ``FastConnection._ack``.
     "QuicConnection._write_ack_frame": "dc0bde63adda7ae4",
     # Our fast path reimplements this method in ``FastConnection._cut``.
     "QuicConnection._write_stream_frame": "52d99e48a22cad83",
-    # fast_send.py reimplements aioquic's ``_flush_builder``; see ``_fly()`` and ``_protect()``.
+    # If ``_flush_builder`` changes, review how fast_send.py finishes and records its packets.
     "QuicConnection._flush_builder": "3f1f91caf26a9486",
     # Our fast path reimplements this method in ``SentPacket._on_ack_delivery``.
     "QuicConnection._on_ack_delivery": "14648d79ecc50a3d",
-    # fast_receive.py caches the result of aioquic's ``_idle_timeout``.
+    # If ``_idle_timeout`` changes, check that fast_receive.py can still cache its result.
     "QuicConnection._idle_timeout": "8549f45b09415b1a",
     # Our fast path reimplements part of this method in ``FastRecovery._settle``.
     "QuicPacketRecovery.on_ack_received": "ed7b47bf518fdbf8",
@@ -124,7 +124,7 @@ _BYPASSED: dict[str, str] = {
     "QuicPacketBuilder._end_packet": "1f49216eadf001bc",
     # Our ``FastReceive._record`` reimplements part of aioquic's ``RangeSet.add``.
     "RangeSet.add": "1459e75750baddaf",
-    # Our fast path reimplements this method in ``FastReceive._take_packets``.
+    # If ``decrypt_packet`` changes, update our reimplementation in ``FastReceive._take_packets``.
     "CryptoContext.decrypt_packet": "fe94c52f762d3f3d",
     # Our ``FastConnection._seal`` reimplements aioquic's ``encrypt_packet``.
     "CryptoContext.encrypt_packet": "fe4c0f9b61d15b01",

@@ -24,7 +24,8 @@ class QuicLimits(Struct, frozen=True):
 
     max_half_open: int = 32  # Limit on unfinished inbound handshakes, each of which takes 70-80 KiB.
     max_half_open_per_ip: int = 4  # Limit on unfinished handshakes from one IP address other than loopback.
-    handshakes_per_s: float = 40.0  # Inbound handshakes at this rate use 8 % of a CPU core.
+    # Rate limit on all inbound handshakes. At the limit, they use 8 % of a CPU core.
+    handshakes_per_s: float = 40.0
     handshake_burst: int = 80
     # Rate limit on inbound handshakes from one IPv4 /24 or IPv6 /48. Loopback is exempt.
     handshakes_per_prefix_per_s: float = 4.0
@@ -35,7 +36,7 @@ class QuicLimits(Struct, frozen=True):
     # An inbound handshake is aborted this long after it began, even if packets keep arriving.
     handshake_deadline_s: float = 5.0
     handshake_grace_s: float = 1.0  # When all slots are taken, a handshake older than this may be evicted.
-    # A dial drops an address that answered but has not completed the handshake within this time.
+    # Once a dialled address has answered, it has this long to complete the handshake.
     dial_stall_s: float = 2.0
 
     idle_s: float = 30.0  # The max_idle_timeout transport parameter that we send; iroh uses the same value.
@@ -48,7 +49,7 @@ class QuicLimits(Struct, frozen=True):
     ack_delay_s: float = 0.005
     # ACK delay while only a few packets arrive. It stays below the max_ack_delay of 25 ms that peers expect.
     lone_ack_s: float = 0.02
-    # The longer ACK delay that ``acknowledge_late`` enables, so that more ACKs are piggybacked on data.
+    # ACK delay under light traffic if both peers support long delays. It lets us piggyback more ACKs on data.
     late_ack_s: float = 0.2
     # Keys are updated after this many packets, half of AES-GCM's confidentiality limit (RFC 9001 section
     # 6.6).
@@ -59,7 +60,7 @@ class QuicLimits(Struct, frozen=True):
     stream_window_bytes: int = 256 * KIB
     # The connection-level flow control window, which also bounds the total size of the reassembly buffers.
     connection_window_bytes: int = 512 * KIB
-    # Limit on the queued and unacknowledged bytes of one stream; ``send`` raises LimitReached above it.
+    # Limit on one stream's unsent plus in-flight bytes. A write that would exceed it raises LimitReached.
     max_stream_backlog_bytes: int = MIB
     # Limit on finished streams with unread data; exceeding it closes the connection.
     max_unread_streams: int = 1_024

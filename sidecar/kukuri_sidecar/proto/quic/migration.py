@@ -6,9 +6,10 @@
 4. The server validates the path with its own PATH_CHALLENGE, and we send a PATH_RESPONSE.
 5. The server's ACK completes the migration.
 
-The server sends no data during validation, and never returns to the old path by itself. We therefore
-retransmit our PING and PATH_RESPONSE until they are acknowledged, and migrate back after a timeout. We pad
-these packets, so that the anti-amplification limit lets the server retransmit its challenge.
+The server sends no data until it has validated the path, so we repeat our PING and PATH_RESPONSE in case of
+loss. We pad these packets, so that the anti-amplification limit lets the server repeat its challenge.
+
+If no ACK arrives in time, we migrate back. The server never returns to the old path by itself.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from kukuri_sidecar.proto.quic.multipath import CHALLENGE_BYTES, MultipathConnec
 from kukuri_sidecar.proto.quic.paths import Address, Datagram, DialPaths
 from kukuri_sidecar.wire.addr import SocketAddr, is_mapped
 
-# Send times of the probes to one address, relative to the first; iroh uses the same schedule.
+# The schedule for probing one address, in seconds after the first probe. iroh uses the same schedule.
 PROBES_AT_S = (0.0, 0.033, 0.067, 0.133, 0.267, 0.533, 1.066, 2.131, 4.131)
 LISTEN_S = PROBES_AT_S[-1] + 1.0  # Responses are accepted until one second after the last probe.
 # We probe at most this many addresses at once: 8 that discovery found, plus 8 that the peer announced.
 MAX_PROBED = 16
-# During a migration we answer this many of the server's latest PATH_CHALLENGEs. The server sends challenges
-# both to punch holes and to validate the new path, so answering only the latest could miss the validation.
+# During a migration we remember and answer this many PATH_CHALLENGEs. One is not enough: a challenge for hole
+# punching could displace the challenge that validates the new path.
 MAX_RESPONSES = 4
 # During a migration, we resend our PING and PATH_RESPONSE frames at this interval. They bypass congestion
 # control but use only 6 KB/s.
@@ -66,7 +67,7 @@ class Migration:
         # Key: an address to probe. Value: the send times of its remaining probes.
         self._probes: dict[Address, list[float]] = {}
         self._listens_until = -inf
-        # True while hole punching is under way, that is, after we asked the server to probe our addresses.
+        # True during hole punching: we have asked the peer to probe our addresses.
         self._is_invited = False
         self._move: _Move | None = None
         self._avoided: tuple[Address | None, float] = None, -inf
@@ -114,9 +115,10 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # A hole punching probe from the server got through, so probe its source address now. Send only
-            # one probe, to avoid amplifying a spoofed packet. Withhold the PATH_RESPONSE, so that the server
-            # keeps probing: if our probe is lost, the server's next probe triggers another.
+            # The server's PATH_CHALLENGE got through our NAT, so probe its source address now. Send only one
+            # probe, to avoid amplifying a spoofed packet.
+            # We deliberately leave the challenge unanswered. The server then repeats it, and we get another
+            # try if our probe is lost.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 

@@ -1,8 +1,8 @@
 """Minimal client support for multipath QUIC and iroh's NAT traversal extension, using only path 0.
 
 As a client we offer both extensions, because iroh needs them to announce its addresses and punch holes. As a
-server we offer neither. An iroh client would otherwise request a second path three times a second, and we
-support only one.
+server we offer neither. We support only one path, and an iroh client would keep requesting another, three
+times a second.
 """
 
 from __future__ import annotations
@@ -100,7 +100,8 @@ class MultipathConnection(BoundedConnection):
             packet_number=self._packet_number,
         )
         builder.start_packet(QuicPacketType.ONE_RTT, self._cryptos[Epoch.ONE_RTT])
-        # Label the frames as PADDING: aioquic would always expand a PATH_CHALLENGE packet to full size.
+        # ``frames`` may hold a PATH_CHALLENGE, and aioquic expands such packets to full size. To control the
+        # size ourselves, we declare a dummy frame (one PADDING byte) and append ``frames`` as raw bytes.
         buf = builder.start_frame(QuicFrameType.PADDING)
         buf.push_bytes(frames.ljust(builder.remaining_buffer_space, b"\0") if is_padded else frames)
         (datagram,), _ = builder.flush()
@@ -196,8 +197,8 @@ class MultipathConnection(BoundedConnection):
 
     def _queue_reach_out(self, address: SocketAddr) -> None:
         self._reach_outs += (address,)
-        # Our optimised sender (fast_send.py) cannot write REACH_OUT frames. It falls back to aioquic's sender
-        # whenever a PING is pending, so queue a PING.
+        # Queue a PING to bypass our optimised sender (fast_send.py). Only the regular sender can write
+        # REACH_OUT frames, and it takes over whenever a PING is pending.
         if not self._ping_pending:
             self.send_ping(0)
 

@@ -1,7 +1,7 @@
 """A packet pacer that fixes two problems of aioquic's pacer.
 
-1. aioquic limits a burst to 16 packets. We send only every 1 to 5 ms, so throughput peaked at 6,000 packets/s
-   with the CPU half idle. Our pacer allows larger bursts.
+1. aioquic limits a burst to 16 packets. Our send loop runs once every 1 to 5 ms, so that limit caps
+   throughput at 6,000 packets/s with the CPU half idle. Our pacer allows larger bursts.
 2. aioquic paces by the smoothed RTT, which stays inflated long after a slow handshake. Our pacer uses the
    minimum RTT plus the peer's ACK delay, if that sum is smaller.
 """
@@ -16,8 +16,8 @@ from kukuri_sidecar.proto.quic.congestion import BandwidthModel
 
 # Pace slightly faster than one window per RTT, so that the window can be fully used (RFC 9002 section 7.7).
 RATE_GAIN = 1.25
-# A burst may contain this many seconds' worth of packets. A busy endpoint sends only every 5 ms, and we allow
-# for twice that interval.
+# A burst may contain this many seconds' worth of packets. Under load we send packets in batches, 5 ms apart,
+# so this value covers two batches.
 BURST_S = 0.010
 UNPACED = 1 << 20  # A packet allowance so large that only the congestion window limits sending.
 MIN_PACKET_S, MAX_PACKET_S = 1e-6, 1.0  # Bounds on the interval between packets, the same as in aioquic.

@@ -1,4 +1,4 @@
-"""Bitmap of received packet numbers for duplicate detection; aioquic's version takes up to 16 KiB."""
+"""Detects duplicate packets with a 16-byte bitmap. aioquic's equivalent needs up to 16 KiB."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ class PathManager:
     def __init__(self, quic: MultipathConnection, dial: DialPaths | None) -> None:
         self._quic = quic
         self.dial = dial
-        # Handles migration to another address of an iroh server. It is created on first use.
+        # Migrates an outbound connection to another address of an iroh peer. None until first needed.
         self.migration: Migration | None = None
         self.responder: Address | None = None  # The first address that answered the current handshake.
         self._answered_at = inf
@@ -83,7 +83,8 @@ class PathManager:
     def try_out(self, addresses: Iterable[Address], *, is_mutual: bool) -> None:
         """Schedule a ping to each of ``addresses``, to find another path to the peer.
 
-        A server cannot migrate, so it pings only to open its NAT during hole punching (``is_mutual``).
+        If we are the QUIC server, we cannot migrate. We then ping only to open our NAT during hole punching
+        (``is_mutual``).
         """
         if self.dial is not None:
             self.dial.try_out(addresses, is_open=is_mutual)
@@ -98,9 +99,9 @@ class PathManager:
         return pings
 
     def probe(self, addresses: Iterable[Address], own: Sequence[SocketAddr], rng: Rng, now: float) -> bool:
-        """Probe the server's ``addresses``, and ask it to probe our ``own`` addresses.
+        """Probe the peer's ``addresses``, and ask the peer to probe our ``own`` addresses.
 
-        Returns False and does nothing unless the peer is an iroh server.
+        This works only if we dialled the peer and the peer runs iroh. Otherwise the call returns False.
         """
         if self.dial is None or not self._quic.is_iroh:
             return False

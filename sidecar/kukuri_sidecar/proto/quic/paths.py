@@ -1,8 +1,10 @@
-"""Sends a handshake to all candidate addresses of a peer, then keeps the address that completes it.
+"""Dials all candidate addresses of a peer at once, and keeps the address that completes the handshake.
+
+Each handshake packet goes to every candidate, so the peer may receive the same Initial several times. That is
+harmless: iroh answers only the first copy.
 
 An aioquic client drops packets from any address but the one it dialled. We therefore give aioquic a single
-placeholder address and translate it to the real addresses here, as iroh does. Duplicate Initials are
-harmless, because an iroh server answers only the first copy.
+placeholder address and translate it to the real addresses here, as iroh does.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ class DialPaths:
         self.candidates: list[Address] = []
         self.tried: list[Address] = []
         self.selected: Address | None = None
-        self.is_open = False  # True during hole punching, when packets from any address are accepted.
+        self.is_open = False  # If True, we accept packets from any address. Hole punching needs this.
         self.add(candidates)
 
     def add(self, candidates: Iterable[Address]) -> list[Datagram]:
@@ -76,7 +78,7 @@ class DialPaths:
     def move(self, address: Address) -> bool:
         """Migrate to ``address``, the source of the peer's latest packet; return whether we migrated.
 
-        We migrate only to an address that we are probing or, during hole punching, to any new address.
+        Normally the address must be one that we are probing. During hole punching, any new address qualifies.
         """
         is_new = self.is_open and address != self.selected and address not in self.candidates
         if not is_new and address not in self._trials:

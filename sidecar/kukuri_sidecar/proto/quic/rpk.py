@@ -28,9 +28,9 @@ RAW_PUBLIC_KEY = 2  # The TLS certificate type for raw public keys (RFC 7250 sec
 # The DER bytes that precede the 32-byte key in an Ed25519 SubjectPublicKeyInfo (RFC 8410).
 SPKI_PREFIX = bytes.fromhex("302a300506032b6570032100")
 SPKI_BYTES = len(SPKI_PREFIX) + 32
-VERIFY_NONE = 0  # Equals ``ssl.CERT_NONE``. We avoid importing ``ssl``, because this package does no I/O.
-# We advertise the same max_datagram_frame_size as iroh. However, connection.py discards DATAGRAM payloads
-# above 256 bytes, because our protocols define no larger message.
+VERIFY_NONE = 0  # Equals ``ssl.CERT_NONE``. This sans-IO package avoids networking modules like ``ssl``.
+# The max_datagram_frame_size that we advertise, chosen to match iroh. Our own protocols need only 256 bytes,
+# and connection.py discards larger DATAGRAM payloads.
 MAX_DATAGRAM_FRAME_BYTES = 65_535
 
 
@@ -84,9 +84,10 @@ class RawKeyContext(tls.Context):
     def __init__(
         self, settings: QuicConfiguration, replaced: tls.Context, expected_peer: EndpointId | None
     ) -> None:
-        """Create a TLS context with the callbacks and extensions of aioquic's own context, ``replaced``.
+        """Create a TLS context that replaces aioquic's default context.
 
-        The peer must authenticate as ``expected_peer``. If that is None, any peer is accepted.
+        The argument ``replaced`` is that default context; we copy its callbacks and extensions. The peer must
+        authenticate as ``expected_peer``. If that is None, any peer is accepted.
         """
         super().__init__(
             is_client=settings.is_client,
@@ -180,7 +181,7 @@ def configuration(
         # Ignore the server's preferred_address, because DialPaths decides where packets are sent.
         migrate_to_preferred_address=False,
         supported_versions=[QuicProtocolVersion.VERSION_1],
-        # Prefer AES-128, whose handshake hash and key schedule take less CPU time than those of AES-256.
+        # Prefer the AES-128 suite, because its handshake takes less CPU time than the AES-256 suite's.
         cipher_suites=[
             tls.CipherSuite.TLS_AES_128_GCM_SHA256,
             tls.CipherSuite.TLS_AES_256_GCM_SHA384,

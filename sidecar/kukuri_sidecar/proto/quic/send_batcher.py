@@ -1,15 +1,17 @@
 """Batches the sends of a busy endpoint for a few milliseconds, to save CPU time.
 
-Sending to five peers takes 250 us, whether each gets one message or ten. Batching starts only when the
-endpoint sends to several peers and does so again within a few milliseconds. An isolated message is therefore
-never delayed.
+Batching pays because the cost is per peer: sending to five peers takes 0.25 ms, whether each gets one message
+or ten.
+
+An endpoint counts as busy once it sends to several peers twice in quick succession. Until then, nothing is
+delayed.
 """
 
 from __future__ import annotations
 
 from math import inf
 
-# We send a batch every 5 ms (timers round this value up). Shorter intervals are costly: at 4 ms, a busy node
+# Time between batches. Timers round 4.5 ms up to 5 ms. A shorter interval is costly: at 4 ms, a busy node
 # used one sixth more CPU time.
 BATCH_INTERVAL_S = 0.0045
 # We batch only when at least this many connections send at once. With fewer connections, batching saves too
@@ -42,8 +44,8 @@ class SendBatcher:
     def go_on(self, now: float) -> bool:
         """Schedule the next batch, and return whether batching continues.
 
-        Batching stops if the batch just sent involved fewer than ``MIN_BATCHED_CONNECTIONS`` connections.
-        ``now`` must be that batch's send time.
+        Call this after each batch, with the same ``now`` that you passed to ``sent()``. Batching stops if too
+        few connections had data in that batch.
         """
         self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
         return self.is_on

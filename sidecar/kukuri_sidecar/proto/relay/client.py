@@ -59,7 +59,7 @@ class RelayClient:
     def __init__(self, secret: SecretKey, rng: Rng, now: float) -> None:
         self.is_served = False
         self.undecodable = 0
-        # In relay protocol version 3, our authentication signature also covers this URL. None in version 2.
+        # The relay's URL, which we sign when we authenticate in protocol version 3. None in version 2.
         self.signed_url: str | None = None
         self._secret = secret
         self._rng = rng

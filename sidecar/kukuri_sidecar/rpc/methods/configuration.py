@@ -94,12 +94,13 @@ def config_get(call: Call) -> ConfigGetResult:
 async def config_set(call: Call, params: ConfigSetParams) -> ConfigSetResult:
     """Change the configuration of the running node, without a restart.
 
-    The patch is atomic: if any value is invalid or locked, nothing changes. New `bootstrap_peers` are dialled
-    immediately and used by all joined topics.
+    The patch is atomic: if any value is invalid or is locked by an environment variable, nothing changes. New
+    `bootstrap_peers` are dialled immediately and used by all joined topics.
 
-    `null` removes a value. To disable an address family, set `net.bind_v4` or `net.bind_v6` to `"off"`.
-    Changing either field closes inbound connections, because only a QUIC client can migrate to a new address.
-    Outbound connections stay open.
+    `null` removes the application's override of a field, so the underlying setting or default applies again.
+    To disable an address family, set `net.bind_v4` or `net.bind_v6` to `"off"`. Changing either field closes
+    inbound connections, because only a QUIC client can migrate to a new address. Outbound connections stay
+    open.
     """
     configured = await call.server.configure(params.patch, persist=params.persist, dry_run=params.dry_run)
     return ConfigSetResult(changed=list(configured.changed), persisted=configured.is_persisted)

@@ -61,7 +61,7 @@ async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
     """Send a message to one peer, dialling it if necessary. No shared topic is needed.
 
     The peer must also run kukuri-sidecar. The call succeeds once the peer has written the event
-    `peer.message` to its application. The messages of successful calls arrive in call order.
+    `peer.message` to its application. If two calls succeed, their messages arrive in the order of the calls.
 
     If the call fails with the error `outcome_unknown`, the message may have arrived. Retry with the
     `message_id` from the error's details. Any other error means that this call delivered nothing.

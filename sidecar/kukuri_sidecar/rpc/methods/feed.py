@@ -103,7 +103,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     response, the node replays everything since `after_seq`.
 
     The node keeps the last 4096 events of each subscription, sent or unsent. If some requested events are no
-    longer stored, the replay starts with a `lagged` event that says how many.
+    longer stored, the replay starts with a `lagged` event that says how many are missing.
     """
     feed = call.server.feed
     number = params.subscription

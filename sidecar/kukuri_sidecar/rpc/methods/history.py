@@ -84,7 +84,8 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
     set.
 
     Each call returns one page of messages and a cursor, `before`, for the next call. Keep reading until the
-    cursor is null, because large messages can make any page shorter than `limit`.
+    cursor is null. A page with fewer than `limit` messages need not be the last, because pages also have a
+    size limit.
     """
     from kukuri_sidecar.wire.envelope import parse_envelope
     from kukuri_sidecar.wire.hashes import message_id

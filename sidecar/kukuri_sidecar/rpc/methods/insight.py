@@ -18,7 +18,7 @@ from kukuri_sidecar.rpc.registry import rpc
 class HealthGetResult(Health):
     """Health of the node and its components.
 
-    An inactive node without topics is healthy: it reports `idle` and `ok`.
+    An inactive node without topics is healthy: its unused components are `idle`, and `overall` is `ok`.
     """
 
 
@@ -69,7 +69,7 @@ class DiagnosticsRunParams(Params):
 
 
 class CheckResult(Result):
-    """Result of one check."""
+    """Result of one of the checks that `diagnostics.run` performs."""
 
     id: Annotated[CheckId, Meta(description="The check.")]
     status: Annotated[

@@ -288,8 +288,8 @@ async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResu
 async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisconnectResult:
     """Close all connections to a peer.
 
-    The peer can connect again, and a joined topic may dial it again. To prevent both, block it with
-    `peer.set`.
+    The peer can connect again, and this node may redial it if they share a topic. To prevent both, block it
+    with `peer.set`.
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     was_connected = await call.server.node.peers.disconnect(endpoint_id, forget=params.forget)
@@ -300,9 +300,14 @@ async def peer_disconnect(call: Call, params: PeerDisconnectParams) -> PeerDisco
 def peer_set(call: Call, params: PeerSetParams) -> PeerSetResult:
     """Block, pin or weight a peer.
 
+    The node refuses connections with a blocked peer, but other topic members can still forward that peer's
+    messages.
+
+    When the node reaches `max_peers`, it makes room by disconnecting low-scoring peers, but never a pinned
+    peer. `weight` is added to the peer's score.
+
     The peer must be known to this node (see `peer.list`). Changes apply immediately and are saved in the
-    profile, unless `persist_peers` is off. Blocking only refuses connections, so other topic members can
-    still forward the blocked peer's messages.
+    profile, unless `persist_peers` is off.
     """
     from kukuri_sidecar.node.peers.opinions import Opinion
 

@@ -1,4 +1,7 @@
-"""RPC methods to start, stop and ping the process. They work without a node and are imported at start-up."""
+"""RPC methods that work before the node has started, such as `initialize`, `ping` and `shutdown`.
+
+The process imports this module at launch.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
 
 
 class Client(Params):
-    """The application that started the sidecar."""
+    """The application that started this process."""
 
     name: Annotated[
         str,

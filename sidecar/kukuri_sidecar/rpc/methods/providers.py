@@ -103,13 +103,13 @@ def provider_register(call: Call, params: ProviderRegisterParams) -> ProviderReg
     directory. An unresponsive provider does not affect the other sources. At most 8 providers can be
     registered.
 
-    Subscribe to `provider.request` events first, and answer each with `provider.respond` within 10 s. To
-    receive the pending requests again, for instance after a page reload, register the same name again.
+    Subscribe to `provider.request` events before you register, and answer each with `provider.respond`. The
+    param `kinds` selects which requests you receive. The normal timeout is 10 s. To receive the pending
+    requests again, for instance after a page reload, register the same name again.
 
-    The param `kinds` selects which requests the provider receives. A request of kind `admission` asks whether
-    to accept an unknown peer that has connected. Respond with `error` to refuse the peer. The node admits the
-    peer on any other response, or after 1 s without a response. The peer cannot take part in any topic until
-    it is admitted.
+    A provider can also decide whether to accept an unknown peer that has connected. Such a request has the
+    kind `admission` and a shorter timeout of 1 s. Respond with `error` to refuse the peer; any other response
+    or a timeout admits it. The peer cannot take part in any topic until it is admitted.
     """
     providers = call.server.node.providers
     owed = providers.register(params.name, params.kinds, call.server.ask)

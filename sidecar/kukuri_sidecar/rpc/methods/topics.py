@@ -238,9 +238,13 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     """Join a topic, or update the options of a joined topic.
 
     The call returns immediately. The node searches for members in the background and reports progress through
-    `topic.state` events. For a joined topic, the call adds `bootstrap` peers and can change `rendezvous` and
-    `remember` without interrupting the topic. To change `mode` or `max_message_bytes`, leave the topic first.
-    Joining a paused topic resumes it, and omitted params keep their previous values.
+    `topic.state` events.
+
+    If the topic is already joined, the call adds `bootstrap` peers and can change `rendezvous` and `remember`
+    without interrupting the topic. To change `mode` or `max_message_bytes`, leave the topic first.
+
+    If you paused the topic with `topic.leave`, the call resumes it with its previous options, except those
+    that you pass.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.topics import JoinRequest
@@ -302,8 +306,7 @@ def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
 
     The call fails with `rate_limited` if it exceeds `limits.publish_per_s`, or if all neighbours are still
     busy with earlier messages. Signed messages are also limited to 50 per second across all topics, with
-    bursts of 100, because receivers reject more from one author. The error's `retry_after_ms` says when to
-    retry.
+    bursts of 100, because receivers rate-limit each author. The error's `retry_after_ms` says when to retry.
     """
     published = call.server.node.topics.publish(
         read_topic_id(params.topic_id, "topic_id"),

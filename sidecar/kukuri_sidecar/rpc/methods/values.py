@@ -71,8 +71,8 @@ def read_topic_id(text: str, path: str) -> TopicId:
     try:
         return TopicId.from_hex(text)
     except DecodeError:
-        # Retry without copy-and-paste artefacts. The first attempt skips this cleanup to keep `topic.publish`
-        # fast.
+        # The text may contain copy-and-paste artefacts. We load the cleanup code only after a failure, to
+        # keep `topic.publish` fast.
         from kukuri_sidecar.wire.pasted import clean_id
     try:
         return TopicId.from_hex(clean_id(text))

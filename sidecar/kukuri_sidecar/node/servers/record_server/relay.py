@@ -24,7 +24,7 @@ MAX_HOSTS = 16_384  # The PUT rate limiter tracks at most this many client IP ad
 # A packet without DNS records gets this Cache-Control max-age (pkarr's DEFAULT_MINIMUM_TTL).
 DEFAULT_MAX_AGE_S = 300
 MOST_MAX_AGE_S = 86_400  # The Cache-Control max-age never exceeds this (pkarr's DEFAULT_MAXIMUM_TTL).
-# Limit on the length of an If-Match timestamp. 20 digits fit any 64-bit value, and int() would raise on very
+# Maximum length of an If-Match timestamp. A 64-bit value has at most 20 digits, and int() would raise on very
 # long input.
 MAX_DIGITS = 20
 CORS = {"access-control-allow-origin": "*"}

@@ -47,7 +47,10 @@ _log = logging.getLogger(__name__)
 
 
 class PacketStore:
-    """Stores the newest packet for each public key. A full store evicts the least recently written."""
+    """Stores the newest pkarr record ("signed packet") for each public key.
+
+    A full store evicts the least recently written record.
+    """
 
     def __init__(self, path: Path | None, wall_ms: WallMs, max_packets: int = MAX_PACKETS) -> None:
         """Open, create or repair the database; it is in memory if ``path`` is None. Raises sqlite3.Error."""
@@ -173,7 +176,8 @@ def _repair(path: Path) -> bool:
             if not count and b"packets_by_put" not in file.read(4096):
                 return False
         backup = copy(path, backup_path(path))
-        # Other servers may have the file open. Copy through SQLite, so that they see the repaired data.
+        # Write the rebuilt database into the existing file instead of replacing the file. Other servers may
+        # have it open and must see the repaired data.
         try:
             _copy_database(rebuilt, path)
         except sqlite3.DatabaseError as exc:
