@@ -37,7 +37,7 @@ OF_ONE = """
     node.peers.address_book.MAX_RELAYS_PER_ORIGIN node.peers.address_book.MAX_ADDRESSES_PER_ORIGIN
     node.peers.address_book.MAX_ORIGINS node.peers.dial.MAX_PLACES node.discovery.provider.MAX_ADDRESSES
     node.discovery.provider.MAX_RELAYS node.dht.findings.MAX_FINDS_WAITING
-    node.peers.hole_puncher.MAX_MIRRORS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
+    node.peers.hole_puncher.MAX_OBSERVERS proto.quic.connection.MAX_NOTE_BYTES proto.quic.punching.MAX_ASKS
     proto.quic.punching.MAX_NUMBER proto.quic.punching.MAX_UNANSWERED
      node.insight.health.MAX_FAILURES
     node.reachability.own_addresses.MAX_OWN_ADDRESSES node.storage.profile.MAX_FILE_BYTES
@@ -47,7 +47,7 @@ OF_ONE = """
     node.rendezvous.tracker_scheme.MAX_READ_RECORDS node.rendezvous.tracker_scheme.MAX_SLOT_RECORDS
     node.topics.swarm.MAX_NODES_PER_MESSAGE proto.backoff.MAX_DOUBLINGS proto.dht.client.MAX_BLAMED
     proto.dht.closest_cache.MAX_NODES proto.dht.config.max_copies proto.dht.config.max_datagram_bytes
-    proto.dht.config.max_peers_per_infohash proto.dht.client.MAX_SILENT proto.dht.probe.MAX_LOOKS
+    proto.dht.config.max_peers_per_infohash proto.dht.client.MAX_SILENT proto.dht.probe.MAX_PROBED_HOSTS
     proto.dht.engine.MAX_BOOTSTRAP_ADDRS proto.dht.lookup.MAX_CANDIDATES
     proto.dht.lookup.MAX_NODES_PER_ANSWER proto.dht.lookup.MAX_QUESTIONS
     proto.dht.routing_table.MAX_FAILURES proto.dht.routing_table.MAX_SPARES
@@ -59,7 +59,7 @@ OF_ONE = """
     proto.gossip.config.max_peer_data_bytes proto.gossip.config.max_sources_per_id
     proto.gossip.plumtree.MAX_ROUND proto.quic.admission.MAX_RESET_BYTES proto.quic.bounded.MAX_CRYPTO_BYTES
     proto.quic.bounded.MAX_CRYPTO_RANGES proto.quic.bounded.MAX_RANGES proto.quic.bounded.MAX_SIZES
-    proto.quic.congestion.MAX_CHANCE_LOSS proto.quic.connection.MAX_PURE_ACKS
+    proto.quic.congestion.MAX_RANDOM_LOSS proto.quic.connection.MAX_PURE_ACKS
     proto.quic.connection.MAX_REASON_BYTES proto.quic.limits.max_candidates proto.quic.paths.MAX_TRIALS
     proto.quic.limits.max_connections_per_ip proto.quic.limits.max_datagram_bytes
     proto.quic.limits.max_half_open_per_ip proto.quic.limits.max_stream_backlog_bytes

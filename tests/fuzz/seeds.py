@@ -20,7 +20,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
-from kukuri_sidecar.wire.hello_message import CopyStatus, HelloAnswer, encode_hello
+from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.ids import TopicId
@@ -82,7 +82,7 @@ _PACKET = sign_endpoint_data(SECRET, EndpointData((), ("https://r.example/",)), 
 _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
-    "hello": [encode_hello(HelloAnswer(1, CopyStatus.NONE, 2, 3))],
+    "hello": [encode_hello(HelloAnswer(1, DuplicateIdStatus.NONE, 2, 3))],
     "direct": [
         direct.encode_direct(direct.DirectGreeting(1)),
         direct.encode_direct(direct.DirectWelcome(1, 2)),

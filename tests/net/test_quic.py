@@ -130,10 +130,10 @@ async def test_who_serves_many_time_and_again_waits_for_company(monkeypatch: pyt
                 await user.until(lambda user=user: said in user.data.values())
 
         def come() -> None:
-            hub.endpoint._beat.at = now = anyio.current_time()
+            hub.endpoint._batcher.at = now = anyio.current_time()
             hub.endpoint._on_time(now)
 
-        while not hub.endpoint._beat.is_on:
+        while not hub.endpoint._batcher.is_on:
             say(b"at once")
             await everybody_has_heard()
         before = hub.endpoint.counters.datagrams_out
@@ -146,7 +146,7 @@ async def test_who_serves_many_time_and_again_waits_for_company(monkeypatch: pyt
         come()
         await everybody_has_heard()
         assert hub.endpoint.counters.datagrams_out <= before + 2 * len(others)
-        while hub.endpoint._beat.is_on:  # until a batch contains nothing
+        while hub.endpoint._batcher.is_on:  # until a batch contains nothing
             come()
             await anyio.sleep(0.005)  # wait for their acknowledgements
         say(b"at once")

@@ -6,7 +6,14 @@ from math import inf
 
 import pytest
 
-from kukuri_sidecar.proto.send_window import FLOOR_BYTES, LATE_S, SLACK_S, STANDING_S, TRUST_S, SendWindow
+from kukuri_sidecar.proto.send_window import (
+    FLOOR_BYTES,
+    LATE_S,
+    MIN_RTT_LIFETIME_S,
+    SLACK_S,
+    STANDING_S,
+    SendWindow,
+)
 
 PATH_S = 0.05
 
@@ -83,7 +90,7 @@ def test_a_router_that_others_fill_does_not_starve_us() -> None:
     path = Path(rate=1_000_000)
     path.pass_time(1)
     path.others_s = 1.0
-    path.pass_time(TRUST_S + 5)
+    path.pass_time(MIN_RTT_LIFETIME_S + 5)
     before = path.carried
     path.pass_time(30)
     assert (path.carried - before) / 30 > 20 * FLOOR_BYTES, "bytes/s, of which the least would be one"

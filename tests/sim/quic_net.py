@@ -41,7 +41,7 @@ class SimConnection:
         self.heard_at = inf
         self.is_closed = False
         self.reads = True  # False: sent data is never acknowledged, as if the peer's window were full
-        self.answer_delay_s = 0.0
+        self.peer_ack_delay_s = 0.0
         self.twin: SimConnection
         self.user: ConnectionUser
         self._streams = itertools.count(2 + inbound, 4)
@@ -87,7 +87,7 @@ class SimConnection:
 
     def _on_ack(self, stream_id: int, size: int, delay_s: float) -> None:
         if not self.is_closed:
-            self.answer_delay_s = delay_s
+            self.peer_ack_delay_s = delay_s
             self._acked[stream_id] = self._acked.get(stream_id, 0) + size
             self.user.progressed(self)
 

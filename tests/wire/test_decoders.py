@@ -22,7 +22,7 @@ from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import decode, encode, stream_header
-from kukuri_sidecar.wire.hello_message import CopyStatus, HelloAnswer, encode_hello
+from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.hole_punch_message import HolePunchMessage, encode_whereabouts
 from kukuri_sidecar.wire.http_date import encode_http_date
 from kukuri_sidecar.wire.ids import TopicId
@@ -74,7 +74,7 @@ VALID: dict[str, st.SearchStrategy[bytes]] = {
     "gossip_with_trailer": bodies,
     "frames": streams,
     "peer_data": peer_data,
-    "hello": st.sampled_from(CopyStatus).map(lambda copy: encode_hello(HelloAnswer(1, copy, 2, 3))),
+    "hello": st.sampled_from(DuplicateIdStatus).map(lambda copy: encode_hello(HelloAnswer(1, copy, 2, 3))),
     "whereabouts": whereabouts,
     "capabilities": st.integers(0, 255).map(Capability).map(encode_capabilities),
     "envelope": envelopes,

@@ -18,7 +18,7 @@ TOPIC = TopicId(bytes(32))
 SEALED = seal(SECRET, TOPIC, b"hi", ts_ms=0x0192A3B4C5D6, session=0x01020304, seq=1)
 
 
-def is_genuine(content: bytes, topic_id: TopicId = TOPIC) -> bool:
+def has_valid_signature(content: bytes, topic_id: TopicId = TOPIC) -> bool:
     try:
         envelope = parse_envelope(content)
     except DecodeError:
@@ -48,7 +48,7 @@ def test_envelopes(inputs: Any, expected: Any) -> None:
 @pytest.mark.parametrize(("inputs", "expected"), vectors("gossip", "envelope_reject"))
 def test_rejected(inputs: Any, expected: Any) -> None:
     assert expected["error"]
-    assert not is_genuine(bytes.fromhex(inputs["content"]), TopicId.from_hex(inputs["topic"]))
+    assert not has_valid_signature(bytes.fromhex(inputs["content"]), TopicId.from_hex(inputs["topic"]))
 
 
 @pytest.mark.parametrize(("inputs", "expected"), vectors("gossip", "envelope_none"))
@@ -67,12 +67,12 @@ def test_every_changed_bit_is_refused(bit: int) -> None:
     for at in range(len(SEALED)):
         changed = bytearray(SEALED)
         changed[at] ^= 1 << bit
-        assert not is_genuine(bytes(changed)), at
-    assert is_genuine(SEALED)
+        assert not has_valid_signature(bytes(changed)), at
+    assert has_valid_signature(SEALED)
 
 
 def test_another_topic_is_refused() -> None:
-    assert not is_genuine(SEALED, TopicId(bytes(31) + b"\x01"))
+    assert not has_valid_signature(SEALED, TopicId(bytes(31) + b"\x01"))
 
 
 @pytest.mark.parametrize("flags", [0x08, 0x10, 0x20, 0x40, 0x80, 0xFF])

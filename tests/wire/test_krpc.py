@@ -130,7 +130,7 @@ def test_fields_of_answers() -> None:
     assert mutable.value is not None
     assert mutable.signature is not None
     assert (mutable.public_key, mutable.seq) == (KEY, 1_790_000_000_000_000)
-    assert MutableItem(KEY, mutable.seq or 0, mutable.value, mutable.signature).is_genuine()
+    assert MutableItem(KEY, mutable.seq or 0, mutable.value, mutable.signature).has_valid_signature()
     only_seq = own("get response, only seq (nothing newer)")
     assert isinstance(only_seq, Response)
     assert (only_seq.seq, only_seq.value) == (1_790_000_000_000_000, None)
@@ -156,7 +156,7 @@ def test_fields_of_puts() -> None:
     assert isinstance(mutable, Query)
     assert isinstance(mutable.args, PutMutableQuery)
     assert (mutable.args.item.salt, mutable.args.cas) == (b"foobar", None)
-    assert mutable.args.item.is_genuine()
+    assert mutable.args.item.has_valid_signature()
     cas = own("put query, mutable with cas")
     assert isinstance(cas, Query)
     assert isinstance(cas.args, PutMutableQuery)

@@ -35,7 +35,7 @@ def test_vectors(vector: Any) -> None:
     item = MutableItem(key, seq, value, bytes.fromhex(vector["sig"]), salt)
     assert signable(seq, value, salt).hex() == vector["signable"]
     assert item.target.hex() == mutable_target(key, salt).hex() == vector["target"]
-    assert item.is_genuine()
+    assert item.has_valid_signature()
     if "seed" in vector:
         assert sign_item(SecretKey(bytes.fromhex(vector["seed"])), value, seq, salt) == item
     else:  # BEP 44 gives the expanded key; its first half is the private scalar
@@ -56,8 +56,8 @@ def test_vectors(vector: Any) -> None:
 )
 def test_every_part_is_signed(change: dict[str, Any]) -> None:
     item = sign_item(SECRET, VALUE, 7, b"salt")
-    assert item.is_genuine()
-    assert not item._replace(**change).is_genuine()
+    assert item.has_valid_signature()
+    assert not item._replace(**change).has_valid_signature()
 
 
 def test_the_newer_item_wins_and_ties_have_one_winner() -> None:
@@ -80,7 +80,7 @@ def test_limits(over: int, fits: bool) -> None:
         (VALUE, -over, b""),
     ):
         if fits:
-            assert sign_item(SECRET, value, seq, salt).is_genuine()
+            assert sign_item(SECRET, value, seq, salt).has_valid_signature()
         else:
             with pytest.raises(LocalProtocolError):
                 sign_item(SECRET, value, seq, salt)

@@ -54,7 +54,7 @@ def test_packets_of_iroh(inputs: Any, expected: Any) -> None:
     assert decode_signed_packet(packet.to_bytes()) == packet
     assert decode_relay_payload(secret.endpoint_id, packet.to_relay_payload()) == packet
     assert packet_from_item(packet.to_item()) == packet
-    assert packet.to_item().is_genuine()
+    assert packet.to_item().has_valid_signature()
     texts = [text.partition("=") for text in inputs["values"]]
     assert parse_packet(packet) == EndpointData(
         tuple(SocketAddr.parse(value) for key, _, value in texts if key == "addr"),

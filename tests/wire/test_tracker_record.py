@@ -83,7 +83,7 @@ def test_a_record_comes_back_from_its_item(peers: list[EndpointId], hashes: list
     hashes = [text for text in hashes if any(text)]
     sealed = seal_record(SLOT, sign_record(SLOT, SECRET, peers, hashes), RANDOMNESS)
     item = record_item(SLOT, sealed)
-    assert item.is_genuine()
+    assert item.has_valid_signature()
     assert (item.seq, item.salt) == (MAX_SEQ, SLOT.salt)
     assert len(item.value) == 608
     record = record_in(SLOT, item)

@@ -156,9 +156,9 @@ class Connection:
         return self._core.acked(stream_id)
 
     @property
-    def answer_delay_s(self) -> float:
+    def peer_ack_delay_s(self) -> float:
         """How long the peer delayed its last acknowledgement."""
-        return self._core.answer_delay_s
+        return self._core.peer_ack_delay_s
 
     def acknowledge_late(self) -> None:
         """Increase our ACK delay, so that more ACKs are piggybacked on data.

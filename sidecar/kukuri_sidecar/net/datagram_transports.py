@@ -101,7 +101,7 @@ class DatagramTransports:
                     break
         return waiting
 
-    def in_words(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
+    def with_relay_urls(self, error: SidecarError | None, tried: Iterable[SocketAddr]) -> SidecarError | None:
         """Rewrite a dial error for the user, so that it identifies each relay by its URL."""
         relays, tried = self.relays, list(tried)
         if relays is None or not any(map(is_relayed, tried)):

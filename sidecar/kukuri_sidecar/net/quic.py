@@ -152,7 +152,7 @@ class QuicEndpoint:
         self._dials: dict[ConnectionCore, _Dial] = {}
         self._work = anyio.Event()  # Setting this event makes ``_flush_loop`` transmit pending data.
         self._alarm = MovableTimer()
-        self._beat = SendBatcher()
+        self._batcher = SendBatcher()
         self._is_pumping = False
         self._is_closing = False
 
@@ -275,7 +275,9 @@ class QuicEndpoint:
             self._pump(anyio.current_time())
             raise
         if dial.connection is None:
-            error = self._carriers.in_words(dial.error, usable) or ShuttingDown("the endpoint is closing")
+            error = self._carriers.with_relay_urls(dial.error, usable) or ShuttingDown(
+                "the endpoint is closing"
+            )
             if isinstance(error, Offline) and self.udp_counters.send_denied > denied:
                 error = UdpBlocked("a firewall on this machine lets no UDP out")
             self.dials.failed(error.kind)
@@ -356,7 +358,7 @@ class QuicEndpoint:
 
     def wake(self) -> None:
         """Schedule a flush for the end of this event loop iteration, unless a flush is already pending."""
-        if not self._is_pumping and not self._beat.is_on:
+        if not self._is_pumping and not self._batcher.is_on:
             self._work.set()
 
     def _on_batch(self, batch: list[Datagram]) -> None:
@@ -379,19 +381,19 @@ class QuicEndpoint:
             self._pump(anyio.current_time())
 
     def _wakes_at(self) -> float:
-        return self._beat.at if self._beat.is_on else self._core.deadline()
+        return self._batcher.at if self._batcher.is_on else self._core.deadline()
 
     def _on_time(self, now: float) -> None:
-        is_beat = self._beat.is_on
-        if is_beat and now < self._beat.at:
+        is_batching = self._batcher.is_on
+        if is_batching and now < self._batcher.at:
             return
-        if is_beat or now >= self._alarm.at + STALL_S:
+        if is_batching or now >= self._alarm.at + STALL_S:
             # Datagrams may have queued up unread. Process them first, so that no live peer times out.
             self._take(self._carriers.drain(), now)
         if now >= self._core.deadline():
             self._core.on_deadline(now)
             self._pump(now)
-        if is_beat and not self._beat.go_on(now):
+        if is_batching and not self._batcher.go_on(now):
             self._carriers.hold(is_held=False)
 
     def _pump(self, now: float) -> None:
@@ -411,7 +413,7 @@ class QuicEndpoint:
                         core.unreachable(address)
         finally:
             self._is_pumping = False
-        if self._beat.sent(core.flights - flights, now):
+        if self._batcher.sent(core.flights - flights, now):
             self._carriers.hold(is_held=True)
         self._alarm.move(self._wakes_at())
 

@@ -30,7 +30,7 @@ PAUSE_S = 0.03
 # negative.
 LEAST_S = 0.001
 # Our estimate of the minimum RTT becomes stale after this long without an equal or lower sample.
-TRUST_S = 5.0
+MIN_RTT_LIFETIME_S = 5.0
 
 
 class SendWindow:
@@ -113,7 +113,7 @@ class SendWindow:
             self._rate = self._size / took_s
             # If our estimate of the minimum RTT is stale, pause writing (limit 0) until all our data is
             # acknowledged. The next RTT sample then excludes any queueing delay that we caused.
-            self.limit = 0 if now >= self._min_rtt_at + TRUST_S else self._fitting()
+            self.limit = 0 if now >= self._min_rtt_at + MIN_RTT_LIFETIME_S else self._fitting()
         elif is_proof:
             self.limit = self._fitting()
         elif self.limit:

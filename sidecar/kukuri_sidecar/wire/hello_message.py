@@ -26,7 +26,7 @@ _REQUEST = struct.Struct(">4sBB")
 _ANSWER = struct.Struct(">4sBBQq")
 
 
-class CopyStatus(IntEnum):
+class DuplicateIdStatus(IntEnum):
     """Whether the sender of a hello message has seen two processes using the receiver's endpoint id."""
 
     NONE = 0
@@ -44,7 +44,7 @@ class HelloRequest(NamedTuple):
     """
 
     number: int
-    copy: CopyStatus
+    copy: DuplicateIdStatus
 
 
 class HelloAnswer(NamedTuple):
@@ -54,7 +54,7 @@ class HelloAnswer(NamedTuple):
     """
 
     number: int
-    copy: CopyStatus
+    copy: DuplicateIdStatus
     instance: int
     wall_ms: int
 
@@ -69,9 +69,9 @@ def decode_hello(data: bytes) -> HelloRequest | HelloAnswer:
     if not data.startswith(_MAGIC) or len(data) not in (_REQUEST.size, _ANSWER.size):
         raise DecodeError("hello", 0, "not a message of this version")
     _, number, copy = _REQUEST.unpack_from(data)
-    if copy > CopyStatus.SEEN:
+    if copy > DuplicateIdStatus.SEEN:
         raise DecodeError("hello", 5, "unknown copy status")
     if len(data) == _REQUEST.size:
-        return HelloRequest(number, CopyStatus(copy))
+        return HelloRequest(number, DuplicateIdStatus(copy))
     *_, instance, wall_ms = _ANSWER.unpack(data)
-    return HelloAnswer(number, CopyStatus(copy), instance, wall_ms)
+    return HelloAnswer(number, DuplicateIdStatus(copy), instance, wall_ms)

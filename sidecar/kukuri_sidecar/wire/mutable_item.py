@@ -21,7 +21,7 @@ MAX_SEQ = (1 << 63) - 1
 
 
 class MutableItem(NamedTuple):
-    """A signed value. It is unverified until ``is_genuine`` returns True."""
+    """A signed value. It is unverified until ``has_valid_signature`` returns True."""
 
     public_key: EndpointId
     """The Ed25519 key that signs the item: an endpoint's key (pkarr), or a key derived from a topic."""
@@ -35,7 +35,7 @@ class MutableItem(NamedTuple):
         """The key under which the DHT stores the item."""
         return mutable_target(self.public_key, self.salt)
 
-    def is_genuine(self) -> bool:
+    def has_valid_signature(self) -> bool:
         """Say whether the signature is valid. Takes 55 microseconds."""
         return verify(self.public_key, signable(self.seq, self.value, self.salt), self.signature)
 

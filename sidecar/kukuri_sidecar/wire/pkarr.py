@@ -118,7 +118,7 @@ def _decode(public_key: EndpointId, payload: bytes, offset: int) -> SignedPacket
     timestamp_us = int.from_bytes(payload[SIGNATURE_BYTES:_HEADER_BYTES], "big")
     if (
         timestamp_us > MAX_SEQ
-        or not MutableItem(public_key, timestamp_us, _value(dns), signature).is_genuine()
+        or not MutableItem(public_key, timestamp_us, _value(dns), signature).has_valid_signature()
     ):
         raise DecodeError("pkarr", offset, "not signed by this key")
     return SignedPacket(public_key, signature, timestamp_us, dns)

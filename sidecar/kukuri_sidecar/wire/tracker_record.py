@@ -37,8 +37,8 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, is_valid_endpoi
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ, MAX_VALUE_BYTES, MutableItem, sign_item
 
 SLOT_S = 60
-# Every DHT record uses the highest BEP 44 sequence number, as in the Rust crate distributed-topic-tracker
-# (record.rs ``next_seq_num``).
+# Every DHT record uses the highest possible BEP 44 sequence number, as in the Rust crate
+# distributed-topic-tracker (record.rs ``next_seq_num``).
 SEQ = MAX_SEQ
 # Number of peer ids in a DHT record, fixed by the Rust crate distributed-topic-tracker (lib.rs).
 MAX_RECORD_PEERS = 5

@@ -103,7 +103,7 @@ async def test_a_probe_ends_with_the_first_response(net: DhtNet, is_up: bool, pi
     client = await net.service("127.0.0.9", bootstrap=[f"{host}:4000" for host in hosts], config=CLIENT)
     await anyio.sleep(60)
     net.is_up, before = is_up, client.figures().queries
-    client.look_around()
+    client.probe_udp()
     await anyio.sleep(1)
     assert client.figures().queries - before == pings
 

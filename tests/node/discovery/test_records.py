@@ -126,7 +126,7 @@ async def test_a_new_address_replaces_the_old_ones_within_a_second(world: World)
     assert DEBOUNCE_MIN_S <= at - LATENCY_S - changed_at <= DEBOUNCE_MAX_S
     assert addresses_of(second) == (THERE, HERE)
     assert second.seq > first.seq
-    assert second.is_genuine()
+    assert second.has_valid_signature()
     assert abs(second.seq - now_us()) < 20_000_000
 
 

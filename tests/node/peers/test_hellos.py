@@ -22,7 +22,7 @@ from kukuri_sidecar.node.peers.hellos import (
 )
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.wire.hello_message import (
-    CopyStatus,
+    DuplicateIdStatus,
     HelloAnswer,
     HelloRequest,
     decode_hello,
@@ -60,10 +60,12 @@ class Ours(Hellos):
         return link
 
     def hear_answer(self, link: Link, instance: int = 1, *, request: int = -1, ahead_ms: int = 0) -> None:
-        answer = HelloAnswer(link.sent[request].number, CopyStatus.NONE, instance, wall_ms() + ahead_ms)
+        answer = HelloAnswer(
+            link.sent[request].number, DuplicateIdStatus.NONE, instance, wall_ms() + ahead_ms
+        )
         self.noted(link, encode_hello(answer))
 
-    def hear_request(self, link: Link, copy: CopyStatus = CopyStatus.NONE) -> None:
+    def hear_request(self, link: Link, copy: DuplicateIdStatus = DuplicateIdStatus.NONE) -> None:
         self.noted(link, encode_hello(HelloRequest(1, copy)))
 
 
@@ -133,13 +135,13 @@ async def test_what_counts_as_a_copy(
     ours.hear_answer(new, new_instance)
     ours.hear_answer(old, 1, request=answered_request)
     assert ours.events == [IdentityDuplicateEvent(PEER.hex(), None)] * is_copy
-    assert [link.sent[-1].copy is CopyStatus.SEEN for link in (old, new)] == [is_copy] * 2
+    assert [link.sent[-1].copy is DuplicateIdStatus.SEEN for link in (old, new)] == [is_copy] * 2
 
 
 @pytest.mark.parametrize("count", [MAX_DUPLICATES - 1, MAX_DUPLICATES, MAX_DUPLICATES + 1])
 async def test_claims_are_reported_once_bounded_and_forgotten(ours: Ours, count: int) -> None:
     for number in [*range(count)] * 2:
-        ours.hear_request(ours.link(peer=bytes([number]) * 32), CopyStatus.SEEN)
+        ours.hear_request(ours.link(peer=bytes([number]) * 32), DuplicateIdStatus.SEEN)
     assert len(ours.events) == len(ours.duplicates()) == min(count, MAX_DUPLICATES)
     await anyio.sleep(DUPLICATE_KEPT_S + 1)
     assert ours.duplicates() == []

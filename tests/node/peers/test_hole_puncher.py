@@ -10,7 +10,7 @@ import pytest
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.settings import Settings
 from kukuri_sidecar.node.peers.dial_rate_limit import HANDSHAKES_PER_MINUTE, DialRateLimit
-from kukuri_sidecar.node.peers.hole_puncher import MAX_MIRRORS, HolePuncher
+from kukuri_sidecar.node.peers.hole_puncher import MAX_OBSERVERS, HolePuncher
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.quic.punching import ASKED_BURST
 from kukuri_sidecar.wire.addr import SocketAddr
@@ -148,14 +148,14 @@ async def test_peers_tell_us_where_they_see_us_when_nobody_else_does() -> None:
     """Each peer is queried once, and its answer is forwarded to peers behind relays."""
     there = [
         Link(path="direct", address=SocketAddr(f"12.0.0.{n}", 6), peer=EndpointId(bytes([n]) * 32))
-        for n in range(1, MAX_MIRRORS + 2)
+        for n in range(1, MAX_OBSERVERS + 2)
     ]
     near = Link(path="direct", address=SocketAddr("192.168.7.3", 6))
     ours, dialled, inbound = punches(OURS[:1], near, *there), Link(), Link(inbound=True)
     ours.begin(dialled)
-    assert [len(link.said) for link in (near, *there)] == [0, *[1] * MAX_MIRRORS, 0]
+    assert [len(link.said) for link in (near, *there)] == [0, *[1] * MAX_OBSERVERS, 0]
     ours.noted(inbound, asks(1, *THEIRS))
-    assert [len(link.said) for link in (near, *there)] == [0, *[1] * MAX_MIRRORS, 1]
+    assert [len(link.said) for link in (near, *there)] == [0, *[1] * MAX_OBSERVERS, 1]
     ours.noted(there[0], encode_whereabouts(HolePunchMessage(0, True, OURS[1])))
     assert dialled.said[-1].addresses == (OURS[1], OURS[0])
     assert inbound.said[-1] == HolePunchMessage(0, False, None, (OURS[1], OURS[0]))

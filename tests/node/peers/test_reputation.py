@@ -15,7 +15,7 @@ from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.persistence.memory import held_bans, resume_bans
 from kukuri_sidecar.node.topics.gossip_link import MAX_EARLY_FRAMES, GossipLink
-from kukuri_sidecar.node.topics.receive_rate_limit import PORTION, SLACK
+from kukuri_sidecar.node.topics.receive_rate_limit import BATCH_FRACTION, SLACK
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, Fault
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Prune
 from kukuri_sidecar.wire.hashes import message_id
@@ -145,7 +145,7 @@ async def test_so_many_frames_wait_for_their_turn(world: World, over: int) -> No
     await burster.join(victim.hint)
     await until(lambda: victim.neighbors() == 1)
     await anyio.sleep(5)  # the initial messages have been exchanged
-    at_once, before = 2 * RATE + math.ceil(PORTION * RATE), victim.topics.swarm.counters.frames_in
+    at_once, before = 2 * RATE + math.ceil(BATCH_FRACTION * RATE), victim.topics.swarm.counters.frames_in
     burster.say(victim, *[Prune()] * (at_once + MAX_EARLY_FRAMES + over))
     await until(lambda: victim.topics.swarm.counters.frames_in >= before + at_once)
     read = victim.topics.swarm.counters.frames_in - before
@@ -176,7 +176,7 @@ async def test_what_a_peer_left_behind_is_read_between_other_work(
     at_a_time.clear()
     await burster.topics.leave(TOPIC)
     await until(lambda: len(victim.received) == 40 * RATE, 0.5)
-    assert max(at_a_time) <= math.ceil(PORTION * RATE)
+    assert max(at_a_time) <= math.ceil(BATCH_FRACTION * RATE)
 
 
 async def test_whoever_passes_a_busy_topic_on_is_slowed_down_but_not_banned(world: World) -> None:

@@ -99,7 +99,7 @@ async def test_in_another_network_the_home_must_prove_itself_again(home: Home) -
     await home.answer(near=0.01, far=0.2, dead=1)
     await anyio.sleep(0.1)
     home.relays.latencies.clear()
-    home.relay.choose_anew()
+    home.relay.reselect()
     await anyio.sleep(PATIENCE_S - 0.1)
     assert home.moves == ["near"]
     await anyio.sleep(0.2)

@@ -49,7 +49,7 @@ class World:
     def wait(self, seconds: float) -> Udp:
         end = self.now + seconds
         while self.now < end:
-            self.now += LOOK_S if self.verdict.is_in_doubt else 1.0
+            self.now += LOOK_S if self.verdict.is_unanswered else 1.0
             self.look()
         return self.verdict.udp
 

@@ -130,7 +130,7 @@ class FakeTopic:
         assert topic_id == TOPIC
         self.members.append(peer)
 
-    def asked_in_vain(self, peer: EndpointId) -> None:
+    def on_join_timeout(self, peer: EndpointId) -> None:
         self.in_vain.append(peer)
 
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:

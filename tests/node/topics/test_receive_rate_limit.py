@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kukuri_sidecar.node.topics.receive_rate_limit import PORTION_S, SLACK, ReceiveRateLimit
+from kukuri_sidecar.node.topics.receive_rate_limit import CREDIT_INTERVAL_S, SLACK, ReceiveRateLimit
 
 
 @pytest.mark.parametrize(("messages", "waits"), [(1_999, False), (2_000, False), (2_001, True)])
@@ -39,11 +39,11 @@ def test_a_long_debt_is_paid_off_in_portions() -> None:
     assert intake.take(0.0, 3, 20 + round(10 * SLACK * 10), 1_000) == pytest.approx(10.0)
     now, returned = 0.0, []
     while True:
-        now += PORTION_S
+        now += CREDIT_INTERVAL_S
         credit, wait_s = intake.release(now)
         returned.append(credit.get(3, 0))
         if not wait_s:
             break
-        assert wait_s <= PORTION_S
+        assert wait_s <= CREDIT_INTERVAL_S
     assert (sum(returned), max(returned)) == (1_000, pytest.approx(100, abs=1))
     assert now == pytest.approx(10.0)

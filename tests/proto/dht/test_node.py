@@ -43,7 +43,7 @@ from kukuri_sidecar.proto.dht.events import (
     SendDatagram,
 )
 from kukuri_sidecar.proto.dht.node import DhtCore
-from kukuri_sidecar.proto.dht.probe import MAX_LOOKS, STAGGER_S
+from kukuri_sidecar.proto.dht.probe import MAX_PROBED_HOSTS, STAGGER_S
 from kukuri_sidecar.proto.dht.rtt import FIRST_TIMEOUT_S
 from kukuri_sidecar.proto.dht.saved import MAX_SAVED_NODES
 from kukuri_sidecar.proto.dht.secure_id import is_secure, make_node_id
@@ -183,7 +183,7 @@ def test_a_look_around_asks_a_few_and_remembers_who_is_silent() -> None:
     core.do(ProbeConnectivity())
     core.run(STAGGER_S)
     asked = core.queries(krpc.Ping)
-    assert len({to.host for to, _ in asked}) == len(asked) == MAX_LOOKS
+    assert len({to.host for to, _ in asked}) == len(asked) == MAX_PROBED_HOSTS
     core.run(FIRST_TIMEOUT_S)
     hosts = {addr(900).host, addr(901).host, *(to.host for to, _ in asked)}
     assert set(core.core.silent_hosts) == hosts

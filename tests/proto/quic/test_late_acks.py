@@ -134,7 +134,7 @@ def test_the_round_trip_is_what_the_path_takes() -> None:
     for _ in range(30):
         talk.say()
         talk.net.run(0.5)
-        assert talk.ours.answer_delay_s == pytest.approx(LIMITS.late_ack_s, abs=0.002)
+        assert talk.ours.peer_ack_delay_s == pytest.approx(LIMITS.late_ack_s, abs=0.002)
     assert talk.ours.rtt_s == pytest.approx(2 * LATENCY_S, abs=0.002)
 
 
@@ -144,4 +144,4 @@ def test_the_oldest_packet_has_waited_longest() -> None:
     talk.net.run(0.15)
     talk.say()
     talk.acked_after_s()
-    assert talk.ours.answer_delay_s == pytest.approx(LIMITS.late_ack_s, abs=0.002)
+    assert talk.ours.peer_ack_delay_s == pytest.approx(LIMITS.late_ack_s, abs=0.002)

@@ -177,7 +177,7 @@ class Dht:
         for is_v6 in self._cores:
             self._feed(is_v6, InterfacesChanged())
 
-    def look_around(self) -> None:
+    def probe_udp(self) -> None:
         """Ping a few DHT nodes to test whether our UDP datagrams get through."""
         for is_v6 in self._cores:
             self._feed(is_v6, ProbeConnectivity())

@@ -22,9 +22,8 @@ RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # A small pool reserves fewer than RESERVED_SLOTS: at most a fifth of its slots.
 # A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
 GRACE_S = 30.0
-# While the connection pool is full, we evict one peer every CROWDED_S seconds. Peers that a topic uses are
-# exempt.
-CROWDED_S = 10.0
+# While the connection pool is full, we evict one unused peer at this interval.
+EVICTION_INTERVAL_S = 10.0
 
 
 class EvictionCandidate(Struct, frozen=True):
@@ -121,7 +120,7 @@ class EvictionPolicy:
             await self._crowded.wait()
             while self.taken >= self._config.max_peers:
                 self._displace(for_us=False)
-                await anyio.sleep(CROWDED_S)
+                await anyio.sleep(EVICTION_INTERVAL_S)
             self._crowded = anyio.Event()
 
     def _displace(self, *, for_us: bool) -> bool:

@@ -21,7 +21,7 @@ from kukuri_sidecar.net.connection import Connection
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.hello_message import (
-    CopyStatus,
+    DuplicateIdStatus,
     HelloAnswer,
     HelloRequest,
     decode_hello,
@@ -65,7 +65,7 @@ class _HelloExchange(Struct, eq=False):
     offset_s: float = 0.0
     is_copy: bool = False  # True once we have seen a second process with the peer's id.
     # The peer's latest report on whether two different processes have connected to it with our endpoint id.
-    claim: CopyStatus = CopyStatus.NONE
+    claim: DuplicateIdStatus = DuplicateIdStatus.NONE
 
     def is_pending(self, now: float) -> bool:
         return self.attempts > 0 and now <= self.asked_at + ANSWER_TIMEOUT_S
@@ -119,9 +119,9 @@ class Hellos:
         except DecodeError:
             return
         now = anyio.current_time()
-        if exchange.claim is not CopyStatus.SEEN:
+        if exchange.claim is not DuplicateIdStatus.SEEN:
             exchange.claim = message.copy
-            if message.copy is CopyStatus.SEEN:
+            if message.copy is DuplicateIdStatus.SEEN:
                 self._report(self._own_id, connection.peer)
         if isinstance(message, HelloRequest):
             self._answer(exchange, message, now)
@@ -148,7 +148,7 @@ class Hellos:
         """
         since = anyio.current_time() - patience_s
         return any(
-            one.asked_at > since and (one.attempts or one.claim is CopyStatus.CHECKING)
+            one.asked_at > since and (one.attempts or one.claim is DuplicateIdStatus.CHECKING)
             for exchanges in self._exchanges.values()
             for one in exchanges.values()
         )
@@ -223,12 +223,12 @@ class Hellos:
                     # warning, and is resent if it gets lost.
                     self._ask(one)
 
-    def _copy_status(self, exchange: _HelloExchange, now: float) -> CopyStatus:
+    def _copy_status(self, exchange: _HelloExchange, now: float) -> DuplicateIdStatus:
         if exchange.is_copy:
-            return CopyStatus.SEEN
+            return DuplicateIdStatus.SEEN
         same_id = self._exchanges[exchange.connection.peer].values()
         is_open = len(same_id) > 1 and any(one.is_pending(now) for one in same_id)
-        return CopyStatus.CHECKING if is_open else CopyStatus.NONE
+        return DuplicateIdStatus.CHECKING if is_open else DuplicateIdStatus.NONE
 
     def _report(self, endpoint_id: EndpointId, witness: EndpointId | None) -> None:
         self._expire()

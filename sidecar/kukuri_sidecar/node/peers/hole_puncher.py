@@ -31,7 +31,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 # request means "start an attempt". Over a direct path, it means "tell me my public address".
 NUDGE = 0
 # To learn our public address, we query up to this many peers at once and keep up to this many responses.
-MAX_MIRRORS = 3
+MAX_OBSERVERS = 3
 
 
 class HolePuncher:
@@ -94,7 +94,7 @@ class HolePuncher:
         """Restart hole punching, because our addresses have changed."""
         self._seen.clear()
         self._queried.clear()
-        self._begin_anew()
+        self._restart()
 
     def noted(self, connection: Connection, data: bytes) -> None:
         """Handle a hole punching datagram. At worst, a lying peer makes us send a few useless pings."""
@@ -122,7 +122,7 @@ class HolePuncher:
             else:
                 self.begin(connection)
 
-    def _begin_anew(self) -> None:
+    def _restart(self) -> None:
         for connection in list(self._punchings):
             if connection.inbound:
                 self._say(connection, SendAddresses(NUDGE, is_answer=False))
@@ -172,7 +172,7 @@ class HolePuncher:
             return
         others = (one for one in self.connections() if one not in self._queried)
         there = [one for one in others if one.address and _is_global(one.address)]
-        for connection in there[:MAX_MIRRORS]:
+        for connection in there[:MAX_OBSERVERS]:
             self._queried[connection] = None
             connection.send_note(encode_whereabouts(HolePunchMessage(NUDGE, is_answer=False)))
 
@@ -180,11 +180,11 @@ class HolePuncher:
         if not message.is_answer:
             answer = HolePunchMessage(message.number, is_answer=True, seen=connection.address)
             connection.send_note(encode_whereabouts(answer))
-        elif message.seen and _is_global(message.seen) and len(self._seen) < MAX_MIRRORS:
+        elif message.seen and _is_global(message.seen) and len(self._seen) < MAX_OBSERVERS:
             is_news = message.seen not in self._seen.values()
             self._seen[connection.peer] = message.seen
             if is_news:
-                self._begin_anew()
+                self._restart()
 
 
 def _is_global(address: SocketAddr) -> bool:

@@ -57,9 +57,9 @@ class PathUpgrades:
     def configure(self, config: Config) -> None:
         """Store the new configuration and re-evaluate the path of every open connection."""
         self._config = config
-        self.look_at_all()
+        self.upgrade_all()
 
-    def look_at_all(self) -> None:
+    def upgrade_all(self) -> None:
         """Look for a better path to every connected peer."""
         for endpoint_id, peer in self._records.items():
             if peer.connections:

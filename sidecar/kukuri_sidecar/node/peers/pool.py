@@ -288,7 +288,7 @@ class PeerPool(Service):
             self._punches.network_changed()
         if NetworkChange.UDP_RETURNED in change:
             self._dials.network_changed(lost_address=False)
-            self._upgrades.look_at_all()
+            self._upgrades.upgrade_all()
 
     # --- methods called on behalf of the application ---------------------------------------------------
 
@@ -502,7 +502,7 @@ class PeerPool(Service):
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
             self._eviction.entered()
         else:
-            self._tell_path(endpoint_id, peer)
+            self._report_path(endpoint_id, peer)
         return self._user_for(connection)
 
     def lost(self, connection: Connection, reason: ConnectionLost) -> None:
@@ -515,7 +515,7 @@ class PeerPool(Service):
             return
         peer.connections.remove(connection)
         if peer.connections:
-            self._tell_path(connection.peer, peer)
+            self._report_path(connection.peer, peer)
             return
         if anyio.current_time() - connection.established_at >= HEALTHY_AFTER_S:
             peer.failures = 0
@@ -532,14 +532,14 @@ class PeerPool(Service):
         if address := connection.address:
             self.book.prove(connection.peer, address, self._wall_ms())
             self._punches.end(connection)
-        self._tell_path(connection.peer, peer)
+        self._report_path(connection.peer, peer)
 
     def noted(self, connection: Connection, data: bytes) -> None:
         """Pass a received QUIC datagram to its two possible handlers: hole punching and clock queries."""
         self._punches.noted(connection, data)
         self.hellos.noted(connection, data)
 
-    def _tell_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
+    def _report_path(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Notify the application if the peer's path has switched between direct and relay."""
         connection = peer.connections[-1]
         if connection.path != peer.path:

@@ -32,21 +32,21 @@ class HomeRelay(Service):
         self._changed = context.check_addresses
         self._urls = home_relays(context.config)
         self._news = anyio.Event()
-        self._must_reselect = False  # True if relay selection must restart. ``choose_anew`` sets this flag.
+        self._must_reselect = False  # True if relay selection must restart. ``reselect`` sets this flag.
         transport.relay_changed.connect(self.tell)
 
     def configure(self, config: Config) -> None:
         """Select the home relay again if the configured relay list has changed. The list may be empty."""
         if (urls := home_relays(config)) != self._urls:
             self._urls = urls
-            self.choose_anew()
+            self.reselect()
 
     def network_changed(self, change: NetworkChange) -> None:
         """Choose the home relay again after moving to a new network, where another relay may be nearer."""
         if NetworkChange.MOVED in change:
-            self.choose_anew()
+            self.reselect()
 
-    def choose_anew(self) -> None:
+    def reselect(self) -> None:
         """Restart home relay selection, after the network or the configured relays have changed."""
         self._must_reselect = True
         self.tell()

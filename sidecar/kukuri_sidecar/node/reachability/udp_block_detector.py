@@ -28,7 +28,7 @@ PAUSE_S = 10.0  # Wait at least this long between two UDP probes, and likewise b
 LOOK_S = 0.5  # While our datagrams go unanswered, the detector should be polled at this interval.
 # Each poll adds at most this many seconds to the measured UDP silence. A longer gap between polls may only
 # mean that our process was busy or suspended.
-LONGEST_LOOK_S = 1.5
+POLL_GAP_CAP_S = 1.5
 
 
 class Seen(Struct, frozen=True):
@@ -53,7 +53,7 @@ class Wish(Flag):
 class UdpBlockDetector:
     """Decides whether UDP is blocked and stores the result in the attribute ``udp``.
 
-    Call ``observe`` about once a second. While datagrams go unanswered (``is_in_doubt``), call it every
+    Call ``observe`` about once a second. While datagrams go unanswered (``is_unanswered``), call it every
     ``LOOK_S`` seconds.
     """
 
@@ -64,7 +64,7 @@ class UdpBlockDetector:
         self.restart(now)
 
     @property
-    def is_in_doubt(self) -> bool:
+    def is_unanswered(self) -> bool:
         """Return whether our datagrams are going unanswered but UDP has not been declared blocked yet."""
         return self._silent_s is not None and self.udp is not Udp.BLOCKED
 
@@ -76,17 +76,17 @@ class UdpBlockDetector:
         self._silent_s: float | None = None
         # The start of the current UDP silence, or None after a datagram arrives. A TCP response during the
         # silence proves that we are online.
-        self._proof_from: float | None = now
+        self._silent_since: float | None = now
         self._denied_from = self._before.denied
         self._asked_hosts_at = self._asked_server_at = -inf
 
     def observe(self, seen: Seen, now: float) -> Wish:
         """Decide from the latest counters whether UDP is blocked, and return the probes to send next."""
         before, self._before = self._before, seen
-        looked_s, self._looked_at = min(now - self._looked_at, LONGEST_LOOK_S), now
+        looked_s, self._looked_at = min(now - self._looked_at, POLL_GAP_CAP_S), now
         if seen.received > before.received:
             self.udp = Udp.WORKS
-            self._silent_s = self._proof_from = None
+            self._silent_s = self._silent_since = None
             self._denied_from = seen.denied
             return Wish.NOTHING
         if seen.sent > before.sent:
@@ -95,19 +95,19 @@ class UdpBlockDetector:
                 self.udp = Udp.UNKNOWN
             if self._silent_s is None:
                 self._silent_s, looked_s = 0.0, 0.0
-                self._proof_from = now if self._proof_from is None else self._proof_from
+                self._silent_since = now if self._silent_since is None else self._silent_since
         elif seen.denied >= self._denied_from + MIN_DENIED:
             self.udp, self.is_local = Udp.BLOCKED, True
         if self.udp is Udp.BLOCKED:
             return self._ask_hosts(now)  # Keep probing, to notice when UDP works again.
-        if self._silent_s is None or self._proof_from is None:
+        if self._silent_s is None or self._silent_since is None:
             return Wish.NOTHING
         self._silent_s += looked_s
         if self._silent_s < DOUBT_S:
             return Wish.NOTHING
         if seen.silent_hosts < MIN_SILENT_HOSTS:
             return self._ask_hosts(now)
-        if seen.tcp_answered_at is None or seen.tcp_answered_at < self._proof_from:
+        if seen.tcp_answered_at is None or seen.tcp_answered_at < self._silent_since:
             return self._ask_server(now)
         if self._silent_s >= SILENCE_S:
             self.udp, self.is_local = Udp.BLOCKED, False

@@ -80,10 +80,10 @@ class UdpMonitor(Service):
         before = detector.udp
         wish = detector.observe(self._seen(detector, now), now)
         if Wish.ASK_HOSTS in wish:
-            self._dht.look_around()
+            self._dht.probe_udp()
         if Wish.ASK_SERVER in wish:
             self._wants_answer.set()
-        if detector.is_in_doubt:
+        if detector.is_unanswered:
             self._context.timer_queue.set(self, now + LOOK_S, self.look)
         if detector.udp is before:
             return
@@ -122,7 +122,7 @@ class UdpMonitor(Service):
             sent=udp.sent,
             received=udp.received,
             denied=udp.send_denied,
-            silent_hosts=len(self._silent_hosts(now)) if detector.is_in_doubt else 0,
+            silent_hosts=len(self._silent_hosts(now)) if detector.is_unanswered else 0,
             tcp_answered_at=max((at for at in answers if at is not None), default=None),
         )
 

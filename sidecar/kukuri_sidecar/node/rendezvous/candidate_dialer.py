@@ -60,7 +60,7 @@ class CandidateListener(Protocol):
     def knows(self, topic_id: TopicId, peer: EndpointId) -> bool:
         """Return whether the peer is our neighbour in the topic."""
 
-    def asked_in_vain(self, peer: EndpointId) -> None:
+    def on_join_timeout(self, peer: EndpointId) -> None:
         """Forget a peer that has not answered our gossip Join. Does nothing if the peer is a neighbour."""
 
 

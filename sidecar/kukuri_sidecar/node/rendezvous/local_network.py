@@ -146,4 +146,4 @@ class LocalNetworkRendezvous:
 
     def _let_go(self, peer: EndpointId, _: float) -> None:
         if search := next(iter(self._searches.values()), None):
-            search.topics.asked_in_vain(peer)
+            search.topics.on_join_timeout(peer)

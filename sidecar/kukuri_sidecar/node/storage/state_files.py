@@ -19,7 +19,7 @@ from msgspec import Meta, Struct
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.profile import Profile, backup_path
-from kukuri_sidecar.node.storage.unknown_fields import strangers, with_strangers
+from kukuri_sidecar.node.storage.unknown_fields import strangers, with_unknown_fields
 
 VERSION: Literal[1] = 1  # the format version of all state files; other versions are not read
 HexId: TypeAlias = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]
@@ -56,7 +56,7 @@ class StateFiles:
             return self._read(name, type_)
         except (StorageError, *_UNREADABLE):
             try:
-                self._begin_anew(name)
+                self._restart(name)
             except StorageError as exc:
                 self._warn(f"{name} is damaged: {exc.message}")
             return None
@@ -83,9 +83,9 @@ class StateFiles:
             try:
                 self._read(name, type(file))
             except _UNREADABLE:
-                self._begin_anew(name)
+                self._restart(name)
         unknown = self._unknown_fields.get(name)
-        content = with_strangers(msgspec.to_builtins(file), unknown) if unknown else file
+        content = with_unknown_fields(msgspec.to_builtins(file), unknown) if unknown else file
         data = msgspec.json.encode(content) + b"\n"
         if self._written.get(name) == data:
             return
@@ -95,7 +95,7 @@ class StateFiles:
         self._profile.write(name, data)
         self._written[name] = data
 
-    def _begin_anew(self, name: str) -> None:
+    def _restart(self, name: str) -> None:
         kept = self._profile.set_aside(name)
         self._warn(f"{name} was damaged; it is kept as {kept} and a new one is begun")
 

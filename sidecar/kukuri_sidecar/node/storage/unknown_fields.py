@@ -33,17 +33,18 @@ def strangers(raw: Json, known: object) -> dict[str, Json]:
     return out
 
 
-def with_strangers(value: Json, found: dict[str, Json]) -> Json:
+def with_unknown_fields(value: Json, found: dict[str, Json]) -> Json:
     """Return a copy of the JSON ``value`` with the unknown fields in ``found`` merged back in.
 
     If ``found`` has fields for a list item that is not in ``value``, we ignore those fields.
     """
     if isinstance(value, list):
-        return [with_strangers(entry, found.get(next(iter(entry.values())), {})) for entry in value]
+        return [with_unknown_fields(entry, found.get(next(iter(entry.values())), {})) for entry in value]
     if not isinstance(value, dict):
         return value
     known = {
-        name: with_strangers(inner, found[name]) if name in found else inner for name, inner in value.items()
+        name: with_unknown_fields(inner, found[name]) if name in found else inner
+        for name, inner in value.items()
     }
     return known | {name: inner for name, inner in found.items() if name not in value}
 

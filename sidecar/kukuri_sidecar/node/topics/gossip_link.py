@@ -82,7 +82,7 @@ class LinkOwner(Protocol):
         """Called exactly once, when the link's QUIC connection has closed."""
 
 
-class Haste(Struct):
+class FloodCounter(Struct):
     """Counts the frames that a peer sent while over its rate limit, to detect flooding.
 
     ``since`` is the start time of the count. Forwarded messages do not count, because the peer is not their
@@ -140,7 +140,7 @@ class GossipLink:
         self.early_frames = 0
         # True if the peer closed the connection while received frames were still buffered.
         self._has_left = False
-        self.haste = Haste()
+        self.flood_counter = FloodCounter()
         self.dropped = 0
         self.has_said_hello = False  # True once we have sent our capabilities on this connection.
         self.has_heard_hello = False  # True once the peer has sent its capabilities; Rust iroh never does.
@@ -192,7 +192,7 @@ class GossipLink:
         payloads. When the backlog is full, a new payload may be dropped.
         """
         if not self._batches:
-            self._look()
+            self._measure_backlog()
         if is_payload:
             is_full = self._room_bytes < 0 and (passed_on or not self.held.make_room(len(frame)))
             if self.slow_since is not None or is_full:
@@ -212,7 +212,7 @@ class GossipLink:
         """Send up to ``most`` payloads that were waiting for bandwidth; return the number sent."""
         released = 0
         if not self._batches:
-            self._look()
+            self._measure_backlog()
         while released < most and self.held.size:
             if self._bandwidth.up_wait_s(now):
                 self._owner.await_turn(self)
@@ -282,7 +282,7 @@ class GossipLink:
         is_full = self.connection.backlog() + self.held.size > self._max_backlog_bytes
         return is_full or self.held.is_late(anyio.current_time())
 
-    def _look(self) -> None:
+    def _measure_backlog(self) -> None:
         self._backlog_bytes = backlog = self.connection.backlog()
         self._room_bytes = self._max_backlog_bytes - backlog - self.held.size
         self._window_bytes = (self._window.limit if self._bandwidth.is_adaptive else inf) - backlog
@@ -452,7 +452,7 @@ class GossipLink:
             # streams that ended long ago.
             if connection.acked(stream_id) >= offset or not (self._window.limit or connection.backlog()):
                 self._watched = None
-                self._window.acknowledged(anyio.current_time() - connection.answer_delay_s)
+                self._window.acknowledged(anyio.current_time() - connection.peer_ack_delay_s)
         if self._unacked:
             waiting = []
             for entry in self._unacked:

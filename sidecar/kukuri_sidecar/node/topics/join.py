@@ -14,7 +14,7 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.core import OrderedSet, Rng, sample
 from kukuri_sidecar.wire.ids import EndpointId
 
-# Each topic remembers this many peers to join through: 64 bootstrap peers plus 64 discovered peers.
+# Maximum number of join candidates per topic: 64 bootstrap peers plus 64 discovered peers.
 MAX_CANDIDATES = 128
 # Number of peers that get a gossip Join in each attempt to join a topic.
 CANDIDATES_PER_ATTEMPT = 4

@@ -100,7 +100,7 @@ class Publisher:
             name = message_id(payload)
             is_queued = name in topic.queued_until and now < topic.queued_until[name]
             is_repeat = is_queued or self._swarm.is_duplicate(topic.topic_id, name, now)
-            if is_repeat and (advice := _repeat_advice(topic, payload)):
+            if is_repeat and (advice := _duplicate_hint(topic, payload)):
                 raise DuplicateMessage(
                     f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
                 )
@@ -140,7 +140,7 @@ class Publisher:
         for message in topic.queue.take_all(now):
             name, content, neighbors_only = message.message_id, message.content, message.neighbors_only
             is_repeat = self._swarm.is_duplicate(topic.topic_id, name, now)
-            if is_repeat and _repeat_advice(topic, content):
+            if is_repeat and _duplicate_hint(topic, content):
                 self._emit(TopicPublishedEvent(topic.topic_id.hex(), name.hex(), "failed", 0))
                 continue
             if is_repeat:
@@ -178,7 +178,7 @@ class Publisher:
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
 
 
-def _repeat_advice(topic: JoinedTopic, payload: bytes) -> str | None:
+def _duplicate_hint(topic: JoinedTopic, payload: bytes) -> str | None:
     """Check whether we can make a duplicate payload unique by wrapping it in a signed envelope.
 
     Return None if we can. If we cannot, return advice to include in the DuplicateMessage error.

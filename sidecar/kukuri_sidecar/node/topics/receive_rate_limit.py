@@ -10,8 +10,8 @@ from kukuri_sidecar.proto.buckets import TokenBucket
 # peer that publishes at full rate.
 SLACK = 1.25
 # We process received frames in batches. A batch holds at most this fraction of the per-second message limit.
-PORTION = 0.1
-PORTION_S = 1.0  # While we throttle a peer, we grant it some flow control credit at this interval.
+BATCH_FRACTION = 0.1
+CREDIT_INTERVAL_S = 1.0  # While we throttle a peer, we grant it some flow control credit at this interval.
 
 
 class ReceiveRateLimit:
@@ -27,7 +27,7 @@ class ReceiveRateLimit:
 
     def limit(self, messages_per_s: float, bytes_per_s: float) -> None:
         """Set new message and byte rate limits, starting with full token buckets."""
-        self.portion = math.ceil(PORTION * messages_per_s)
+        self.portion = math.ceil(BATCH_FRACTION * messages_per_s)
         self._messages = TokenBucket(SLACK * messages_per_s, 2 * messages_per_s)
         self._bytes = TokenBucket(bytes_per_s, bytes_per_s)
 
@@ -53,8 +53,8 @@ class ReceiveRateLimit:
         all credit is released. Releasing in steps slows a fast sender to a steady rate.
         """
         left_s = max(self.debt_s(now), least_s)
-        share = 1 / (1 + left_s / PORTION_S)
+        share = 1 / (1 + left_s / CREDIT_INTERVAL_S)
         back = {stream_id: math.ceil(share * size) for stream_id, size in self._held.items()}
         rest = {stream_id: size - back[stream_id] for stream_id, size in self._held.items()}
         self._held = {stream_id: size for stream_id, size in rest.items() if size}
-        return back, min(left_s, PORTION_S) if self._held else 0.0
+        return back, min(left_s, CREDIT_INTERVAL_S) if self._held else 0.0

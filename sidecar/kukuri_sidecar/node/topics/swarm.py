@@ -27,8 +27,8 @@ from kukuri_sidecar.node.topics.gossip_link import (
     CLOSE_GOODBYE,
     MAX_BACKLOG_BYTES,
     MAX_EARLY_FRAMES,
+    FloodCounter,
     GossipLink,
-    Haste,
     Traffic,
 )
 from kukuri_sidecar.node.topics.held_payloads import HeldCounters, HeldPayload
@@ -36,7 +36,7 @@ from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES, HIST
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.links import Links
 from kukuri_sidecar.node.topics.publish_queue import Receipt
-from kukuri_sidecar.node.topics.receive_rate_limit import PORTION_S, ReceiveRateLimit
+from kukuri_sidecar.node.topics.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
 from kukuri_sidecar.node.topics.send_turns import SendTurns
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
 from kukuri_sidecar.node.topics.waiting_frames import Frame, WaitingFrames
@@ -91,7 +91,7 @@ FINISH_TIMEOUT_S = 5.0
 FLOOD = 1.1
 # Minimum interval between flood checks, which run when frames arrive. A throttled peer gets flow control
 # credit once a second and then sends a burst. A value just under 1 s lets us check every burst.
-HASTE_S = 0.9
+FLOOD_CHECK_S = 0.9
 # We use at most this many entries of a HyParView message's peer list. iroh-gossip sends 8 in a Shuffle.
 MAX_NODES_PER_MESSAGE = 16
 
@@ -306,7 +306,7 @@ class Swarm:
                 continue
             self._inbox.append(Received(link.peer, topic_id, message))
         if link.is_too_fast:
-            self._blame_for_haste(link, len(bodies))
+            self._penalize_flood(link, len(bodies))
         self._pump()
         # Handle the peer's offer of message history last. We accept offers only from neighbours, and a Join
         # in these frames may have just made the peer a neighbour.
@@ -324,25 +324,27 @@ class Swarm:
                 self._inbox.append(PayloadSkipped(link.peer, topic_id, message_id))
         self._pump()
 
-    def _blame_for_haste(self, link: GossipLink, frames: int) -> None:
+    def _penalize_flood(self, link: GossipLink, frames: int) -> None:
         """Penalize the peer about once a second while it floods us; forwarded payloads do not count."""
-        now, haste = anyio.current_time(), link.haste
-        if now >= haste.since + 2 * HASTE_S:  # The last burst is over, so start a new count.
-            haste = link.haste = Haste(now)
-        haste.frames += frames - sum(
+        now, flood_counter = anyio.current_time(), link.flood_counter
+        if now >= flood_counter.since + 2 * FLOOD_CHECK_S:  # The last burst is over, so start a new count.
+            flood_counter = link.flood_counter = FloodCounter(now)
+        flood_counter.frames += frames - sum(
             isinstance(event, Received) and isinstance(event.message, Gossip) and bool(event.message.round)
             for event in islice(reversed(self._inbox), frames)
         )
-        if now >= haste.since + HASTE_S:
-            link.haste = Haste(now)
-            if haste.frames > FLOOD * self._limits.messages_per_s_per_peer * (now - haste.since):
+        if now >= flood_counter.since + FLOOD_CHECK_S:
+            link.flood_counter = FloodCounter(now)
+            if flood_counter.frames > FLOOD * self._limits.messages_per_s_per_peer * (
+                now - flood_counter.since
+            ):
                 self._peers.reputation.report(link.peer, Fault.FLOOD)
 
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
         """Throttle the peer: set a timer, and grant no more flow control credit until it fires."""
         self.counters.slowed += 1
         self._timer_queue.set(
-            ("credit", link), anyio.current_time() + min(wait_s, PORTION_S), link.return_credit
+            ("credit", link), anyio.current_time() + min(wait_s, CREDIT_INTERVAL_S), link.return_credit
         )
 
     def cancel_credit(self, link: GossipLink) -> None:

@@ -428,7 +428,7 @@ class Topics(Service):
                 self.swarm.handle(JoinTopic(topic_id, (peer,)))
         self._supervise(topic, now)
 
-    def asked_in_vain(self, peer: EndpointId) -> None:
+    def on_join_timeout(self, peer: EndpointId) -> None:
         """Remove a discovered peer from the join candidates, because it did not answer our Join."""
         for topic in self._topics.values():
             topic.join.dismiss(peer)

@@ -256,7 +256,7 @@ class DhtClient:
     ) -> None:
         lookup, task = operation.lookup, operation.task
         candidate.token = response.token or candidate.token
-        second = None if candidate.asked_again else task.second_question(candidate, response)
+        second = None if candidate.sent_follow_up else task.second_question(candidate, response)
         notice = task.read(candidate, response)
         if notice is not None:
             if operation.first_at is None:
@@ -285,8 +285,8 @@ class DhtClient:
         node found so far, and the look-up does not wait for the response.
         """
         is_nearest = operation.lookup.closest(1) == [candidate]
-        if is_nearest and not candidate.asked_again and self._claim(candidate.addr.host, now) <= now:
-            candidate.asked_again = True
+        if is_nearest and not candidate.sent_follow_up and self._claim(candidate.addr.host, now) <= now:
+            candidate.sent_follow_up = True
             operation.lookup.questions += 1
             question = krpc.FindNodeQuery(operation.task.target, krpc.Want.NOTHING)
             self._send(candidate.addr, info, question, Asked(operation, candidate), now)

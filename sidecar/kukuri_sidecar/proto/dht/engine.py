@@ -63,12 +63,12 @@ from kukuri_sidecar.wire.ids import Target
 
 MAX_BOOTSTRAP_ADDRS = 32
 # A bucket refresh sends at most this many queries, because it need not find the very closest nodes.
-PARTIAL_WALK_QUESTIONS = 16
+REFRESH_QUERIES = 16
 # While the routing table has fewer contacts than this, look-ups also query the bootstrap nodes.
 FEW_CONTACTS = 8
 # The DHT's size predicts how far the k-th closest node is from a target. If the node is closer by this
 # factor, we suspect a Sybil attack. False alarms occur in one of 900 look-ups.
-UNLIKELY = 4
+SYBIL_DISTANCE_FACTOR = 4
 STALL_S = 0.2  # if our event loop stalls for longer than this, query timeouts are extended
 
 # Internal look-ups have negative ids: -1 is the look-up of our own node id, and the rest refresh buckets.
@@ -317,7 +317,7 @@ class Engine:
         key = (key_of(self.table.own_id) >> tail ^ 1) << tail
         if tail:
             key |= self._rng.getrandbits(tail)
-        goal = Goal(self._config.k, max_questions=PARTIAL_WALK_QUESTIONS)
+        goal = Goal(self._config.k, max_questions=REFRESH_QUERIES)
         self._client.start(LookupId(_HOME - 1 - index), WalkTask(Target(node_id_of(key))), goal, now)
 
     def _reading_goal(self, k: int) -> Goal:
@@ -327,7 +327,7 @@ class Engine:
         to the target, they may be Sybils, so the look-up continues with more distant nodes.
         """
         config = self._config
-        beyond = self._client.size.expected_distance(k) // UNLIKELY
+        beyond = self._client.size.expected_distance(k) // SYBIL_DISTANCE_FACTOR
         return Goal(k, max_k=config.max_copies, beyond=beyond)
 
     def _storing_goal(self) -> Goal:

@@ -47,8 +47,17 @@ class Candidate:
     """A node that a look-up may query, and what it answered."""
 
     __slots__ = (
-        "addr", "asked_again", "depth", "distance", "info", "is_repeated", "item_seq", "keeps_ours",
-        "network", "state", "token",
+        "addr",
+        "depth",
+        "distance",
+        "info",
+        "is_repeated",
+        "item_seq",
+        "keeps_ours",
+        "network",
+        "sent_follow_up",
+        "state",
+        "token",
     )  # fmt: skip
 
     def __init__(self, addr: SocketAddr, info: NodeInfo | None, distance: int, depth: int) -> None:
@@ -66,7 +75,7 @@ class Candidate:
         """Sequence number (BEP 44) of the item that the remote node stores under the target."""
         self.keeps_ours = False
         """Whether the node already stores the item that we are about to write."""
-        self.asked_again = False
+        self.sent_follow_up = False
         """Whether we sent a follow-up query because the node's answer lacked the value or the node list."""
         self.is_repeated = False
         """Whether we retransmitted our first query because the node did not answer in time."""
@@ -219,7 +228,7 @@ class Lookup:
 
         ``info`` holds the node id given in the response. Late responses are accepted too.
         """
-        self.answers += candidate.state is not QueryState.ANSWERED and not candidate.asked_again
+        self.answers += candidate.state is not QueryState.ANSWERED and not candidate.sent_follow_up
         candidate.state = QueryState.ANSWERED
         # If we did not know the node's id, or the id has changed, recompute its distance and re-sort it.
         if info != candidate.info:
@@ -243,17 +252,17 @@ class Lookup:
         If only a follow-up query is overdue, the candidate has already answered once and returns to ANSWERED.
         """
         if candidate.state is QueryState.ASKED:
-            candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.SLOW
+            candidate.state = QueryState.ANSWERED if candidate.sent_follow_up else QueryState.SLOW
 
     def failed(self, candidate: Candidate) -> None:
         """Mark a candidate as failed after an error or its final timeout, unless it has answered before."""
         if candidate.state is not QueryState.ANSWERED:
-            candidate.state = QueryState.ANSWERED if candidate.asked_again else QueryState.FAILED
+            candidate.state = QueryState.ANSWERED if candidate.sent_follow_up else QueryState.FAILED
 
     def reopen(self, candidate: Candidate) -> None:
         """Record that a node was sent a follow-up query. Its first answer counts even if this query fails."""
         candidate.state = QueryState.ASKED
-        candidate.asked_again = True
+        candidate.sent_follow_up = True
         self.questions += 1
 
     def closest(self, count: int) -> list[Candidate]:

@@ -15,7 +15,7 @@ from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.compact import NodeInfo
 
 # A connectivity probe pings up to this many hosts, to tolerate one lost ping and one dead host.
-MAX_LOOKS = 3
+MAX_PROBED_HOSTS = 3
 # A connectivity probe waits this long for the first host before it pings the other hosts.
 STAGGER_S = 0.3
 
@@ -36,7 +36,7 @@ class ConnectivityProbe:
         contacts = {one.info.addr.host: (one.info.addr, one.info) for one in reversed(known)}
         if nodes := [*contacts.values(), *((addr, None) for addr in bootstrap)]:
             self._client.ping(*nodes[0], None, now)
-            self._remaining, self.deadline = nodes[1:MAX_LOOKS], now + STAGGER_S
+            self._remaining, self.deadline = nodes[1:MAX_PROBED_HOSTS], now + STAGGER_S
 
     def stop(self) -> None:
         """Cancel the remaining pings. Call this when any DHT node responds."""

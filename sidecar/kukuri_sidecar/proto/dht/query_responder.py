@@ -152,7 +152,7 @@ class QueryResponder:
                 peer = SocketAddr(sender.host, sender.port if implied_port or port is None else port)
                 return storage.peers.announce(info_hash, peer, own_id, now)
             case krpc.PutMutableQuery(item, _, cas):
-                if not item.is_genuine():
+                if not item.has_valid_signature():
                     return ErrorCode.INVALID_SIGNATURE
                 return storage.items.put_mutable(item, cas, own_id, now)
             case krpc.PutImmutableQuery(value, _):

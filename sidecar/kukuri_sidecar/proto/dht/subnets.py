@@ -11,8 +11,8 @@ import ipaddress
 _LOCAL_PREFIXES = ("10.", "127.", "192.168.", "169.254.")
 _PRIVATE_172 = range(16, 32)
 _UNIQUE_LOCAL = 0xFC  # first byte of the IPv6 unique local range fc00::/7
-# We group IPv4 addresses by /6, like the Rust crate mainline. The prefix is ``first_octet >> _REGION_BITS``.
-_REGION_BITS = 2
+# We group IPv4 addresses by /6, like the Rust crate mainline. The prefix is ``first_octet >> _REGION_SHIFT``.
+_REGION_SHIFT = 2
 
 
 def is_local(host: str) -> bool:
@@ -53,4 +53,4 @@ def region_of(host: str) -> str:
     """
     if ":" in host:
         return ipaddress.IPv6Address(host).exploded[:9]
-    return str(int(host.split(".", 1)[0]) >> _REGION_BITS)
+    return str(int(host.split(".", 1)[0]) >> _REGION_SHIFT)

@@ -162,7 +162,7 @@ class ItemTask:
         if not self._is_news(item):
             candidate.keeps_ours = item == self._put
             return None
-        if not item.is_genuine():
+        if not item.has_valid_signature():
             candidate.item_seq = None
             return None
         self._best = item

@@ -440,7 +440,7 @@ class PlumTree:
                 self._config.calm_steer_s if self._is_flooding else self._config.steer_s
             )
 
-    def _steers(self, message_id: MessageId, now: float) -> bool:
+    def _may_prune(self, message_id: MessageId, now: float) -> bool:
         """Return whether duplicates of this message may change the broadcast tree.
 
         Concurrent messages could prune different links and disconnect the tree. So one message,
@@ -455,7 +455,7 @@ class PlumTree:
         if (sender in self.eager or sender in self.lazy) and self._copies.is_taker(sender):
             self._trees.came_again(message, sender, now)
         if sender in self.eager:
-            if not self._steers(message_id, now):
+            if not self._may_prune(message_id, now):
                 return
         elif sender in self.lazy and self._copies.is_copy(sender, content):
             return
@@ -574,7 +574,7 @@ class PlumTree:
         best_hops = missing.sources[best]
         if (onward.round or 0) - best_hops < self._config.optimize_hops or best == sender:
             return
-        if not self._steers(message_id, now):
+        if not self._may_prune(message_id, now):
             return
         if best not in self.lazy and best not in self.eager:
             return  # The peer with the shorter path is not a neighbor, so it cannot become eager.

@@ -26,7 +26,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 PROBE_ROUND = 1  # The hop count in the IHaves that this module sends. Any plausible value will do.
 # On average, every fourth partition check targets a peer in the passive view. The others target former
 # neighbors or discovered peers.
-KNOWN_EVERY = 4
+PASSIVE_EVERY = 4
 # A probe is an IHave that tests whether a peer missed a message. We track this many unanswered probes. That
 # is ample, because we send one every 20 s and any answer arrives within a second.
 MAX_PROBED = 16
@@ -180,7 +180,7 @@ class Probe:
         is_quiet = len(membership.active) < config.quiet_neighbors and now >= self._quiet_at
         if (is_lonely or has_network_changed or is_quiet) and self._joins.take(now):
             self._quiet_at = now + config.quiet_interval_s
-            self._tell_address(target, out)
+            self._emit_address(target, out)
             membership.join((target,), now, out)
 
     def _announce(
@@ -197,10 +197,10 @@ class Probe:
         if len(self._probed) > MAX_PROBED:
             del self._probed[next(iter(self._probed))]
         membership.hold(target, now, out, is_choice=False)
-        self._tell_address(target, out)
+        self._emit_address(target, out)
         out.append(Send((target,), self._topic_id, IHave(((message_id, PROBE_ROUND),))))
 
-    def _tell_address(self, target: EndpointId, out: list[GossipEffect]) -> None:
+    def _emit_address(self, target: EndpointId, out: list[GossipEffect]) -> None:
         """Emit the stored addresses of ``target``, so that the I/O layer can dial it."""
         member = self._members.get(target)
         if member is not None and member.data:
@@ -227,7 +227,7 @@ class Probe:
         strangers = [p for p in (*self._members, *self._discovered) if p not in membership.passive]
         lost = [p for p in dict.fromkeys(strangers) if is_candidate(p)]
         known = [p for p in membership.passive if is_candidate(p)]
-        if not lost or (known and self._rng.randrange(KNOWN_EVERY) == 0):
+        if not lost or (known and self._rng.randrange(PASSIVE_EVERY) == 0):
             return pick(self._rng, known)
         return pick(self._rng, lost)
 

@@ -92,7 +92,7 @@ class BoundedConnection(QuicConnection):
         super().__init__(**arguments)
         self.acks_arrived = False
         # Our estimate of how long the peer held back its latest ACK.
-        self.answer_delay_s = 0.0
+        self.peer_ack_delay_s = 0.0
         self._limits = limits
         self._expected_peer = expected_peer
         self._reset_key = reset_key
@@ -480,7 +480,7 @@ class BoundedConnection(QuicConnection):
         # packet, add the difference between their send times.
         if largest in sent:
             delay_s += sent[largest].sent_time - next(iter(sent.values())).sent_time
-        self.answer_delay_s = min(delay_s, self._loss.max_ack_delay)
+        self.peer_ack_delay_s = min(delay_s, self._loss.max_ack_delay)
         buf.seek(start)
         super()._handle_ack_frame(context, frame_type, buf)
 

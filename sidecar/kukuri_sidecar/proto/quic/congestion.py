@@ -4,7 +4,7 @@
 
 - The gain is a factor that cycles around 1 to probe for more bandwidth, as in BBR.
 - The bandwidth is the highest delivery rate of the last 10 round trips ("rounds").
-- The random loss rate (``chance_loss``) is estimated as the lowest loss rate of the recent rounds, because
+- The random loss rate (``random_loss``) is estimated as the lowest loss rate of the recent rounds, because
   random loss occurs in every round and congestion loss does not.
 
 The window also gets an allowance for ACK aggregation, because on a very short path a whole window may be
@@ -50,7 +50,7 @@ GAIN_CYCLE = (
 )
 # Loss indicates congestion if it exceeds the path's random loss rate by more than this margin.
 CHANCE_LOSS_TOLERANCE = 0.02
-MAX_CHANCE_LOSS = 0.5
+MAX_RANDOM_LOSS = 0.5
 MIN_LOSS_SAMPLE_PACKETS = 4
 ROUNDS = 10  # We estimate bandwidth, random loss and ACK aggregation over this many recent round trips.
 # We assume that the bottleneck queue has overflowed if a round trip loses too many packets:
@@ -159,11 +159,11 @@ class BandwidthModel(QuicCongestionControl):
         if sample >= MIN_LOSS_SAMPLE_PACKETS * self._packet:
             self._losses = [*self._losses, loss][-ROUNDS:]
         best = max(self._bandwidths)
-        chance_loss = min(self._losses, default=0.0)
+        random_loss = min(self._losses, default=0.0)
         # An application-limited round underestimates the bandwidth, so it must not shrink the window or end
-        # start-up. The exception is a round whose loss rate exceeds the recent minimum (``chance_loss``),
+        # start-up. The exception is a round whose loss rate exceeds the recent minimum (``random_loss``),
         # because the extra loss indicates congestion.
-        is_idle = self._app_limited and loss <= chance_loss + CHANCE_LOSS_TOLERANCE
+        is_idle = self._app_limited and loss <= random_loss + CHANCE_LOSS_TOLERANCE
 
         if self._is_startup and not is_idle:
             if best < self._plateau_bandwidth * STARTUP_GROWTH:
@@ -176,9 +176,9 @@ class BandwidthModel(QuicCongestionControl):
         if self._is_startup:
             gain = STARTUP_GAIN
         else:
-            gain = GAIN_CYCLE[self._cycle % len(GAIN_CYCLE)] / (1 - min(chance_loss, MAX_CHANCE_LOSS))
+            gain = GAIN_CYCLE[self._cycle % len(GAIN_CYCLE)] / (1 - min(random_loss, MAX_RANDOM_LOSS))
             self._cycle += 1
-        likely = (OVERRUN_FACTOR * chance_loss + OVERRUN_LOSS) * sample / self._packet
+        likely = (OVERRUN_FACTOR * random_loss + OVERRUN_LOSS) * sample / self._packet
         if not self._app_limited and self._lost / self._packet > likely + OVERRUN_SIGMAS * sqrt(likely):
             self._ceiling = OVERRUN_CUT * min(self._ceiling, self.congestion_window)
         else:

@@ -343,7 +343,7 @@ class ConnectionCore:
             return []
         return self._paths.dial.add(candidates)
 
-    def give_way(self) -> None:
+    def abort_handshake(self) -> None:
         """Abort this handshake without notifying the peer, to make room for a new handshake."""
         self._is_broken = True
         self._touch()
@@ -443,12 +443,12 @@ class ConnectionCore:
         return self._quic.acked(stream_id)
 
     @property
-    def answer_delay_s(self) -> float:
+    def peer_ack_delay_s(self) -> float:
         """How long the peer waited before sending its latest ACK.
 
         If the ACK covers several new packets, the wait starts at the arrival of the first.
         """
-        return self._quic.answer_delay_s
+        return self._quic.peer_ack_delay_s
 
     def acknowledge_late(self) -> None:
         """Raise our ACK delay to ``late_ack_s``, so that more ACKs can be piggybacked on data.

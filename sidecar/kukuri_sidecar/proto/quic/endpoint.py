@@ -286,7 +286,7 @@ class EndpointCore:
         if slow is not None:
             self.counters.displaced += 1
             del self._table.half_open[slow]
-            slow.give_way()
+            slow.abort_handshake()
         quic = self._connection_class(
             configuration=self._server,
             limits=self._limits,

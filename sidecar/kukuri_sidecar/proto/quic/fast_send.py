@@ -150,7 +150,7 @@ class FastConnection(FastReceive):
         self._pacing_at = None
         if not serve and not is_ack_due:
             return []
-        flight = self._fly(serve, pair, space, now, is_ack_due=is_ack_due)
+        flight = self._build_packets(serve, pair, space, now, is_ack_due=is_ack_due)
         # Probe for a larger MTU only when there is more data than fits into one datagram.
         if len(flight) > 1 and (size := self._mtu.next_probe()):
             flight += self._probe(size, pair, space, now)
@@ -218,7 +218,7 @@ class FastConnection(FastReceive):
         first = 0x40 | self._spin_bit << 5 | pair.key_phase << 2 | NUMBER_BYTES - 1
         return b"%c%b" % (first, self._peer_cid.cid)
 
-    def _fly(
+    def _build_packets(
         self, serve: deque[Any], pair: Any, space: QuicPacketSpace, now: float, *, is_ack_due: bool
     ) -> list[tuple[bytes, Any]]:
         control, pacer = self._loss._cc, self._pacer

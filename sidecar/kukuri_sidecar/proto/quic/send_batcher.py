@@ -22,11 +22,11 @@ MIN_BATCHED_CONNECTIONS = 3
 class SendBatcher:
     """Decides when to batch sends. While ``is_on`` is true, the endpoint delays sending until time ``at``."""
 
-    __slots__ = ("_crowded_at", "at", "is_on")
+    __slots__ = ("_last_fanout_at", "at", "is_on")
 
     def __init__(self) -> None:
         self.is_on = False
-        self.at = self._crowded_at = -inf
+        self.at = self._last_fanout_at = -inf
 
     def sent(self, flights: int, now: float) -> bool:
         """Record that the endpoint has just sent datagrams; return True if this starts batching.
@@ -35,8 +35,8 @@ class SendBatcher:
         """
         if flights < MIN_BATCHED_CONNECTIONS:
             return False
-        begins = not self.is_on and now < self._crowded_at + BATCH_INTERVAL_S
-        self._crowded_at = now
+        begins = not self.is_on and now < self._last_fanout_at + BATCH_INTERVAL_S
+        self._last_fanout_at = now
         if begins:
             self.is_on, self.at = True, now + BATCH_INTERVAL_S
         return begins
@@ -47,5 +47,5 @@ class SendBatcher:
         Call this after each batch, with the same ``now`` that you passed to ``sent()``. Batching stops if too
         few connections had data in that batch.
         """
-        self.is_on, self.at = self._crowded_at >= now, now + BATCH_INTERVAL_S
+        self.is_on, self.at = self._last_fanout_at >= now, now + BATCH_INTERVAL_S
         return self.is_on

@@ -16,8 +16,8 @@ from kukuri_sidecar.proto.quic.paths import Address, Datagram
 if TYPE_CHECKING:
     from kukuri_sidecar.proto.quic.connection import ConnectionCore
 
-# Dials in progress may reserve up to ``max_connections // PLACES_PER_DIAL`` connection slots.
-PLACES_PER_DIAL = 5
+# Dials in progress may reserve up to ``max_connections // SLOTS_PER_DIAL`` connection slots.
+SLOTS_PER_DIAL = 5
 
 
 def too_many_connections(limits: QuicLimits) -> LimitReached:
@@ -49,7 +49,7 @@ class Table(Struct):
         Otherwise an inbound connection could take the last slot while our dial is still handshaking.
         """
         most = self.limits.max_connections
-        kept = min(len(self.dials), most // PLACES_PER_DIAL) if inbound else 0
+        kept = min(len(self.dials), most // SLOTS_PER_DIAL) if inbound else 0
         return self.live + kept < most
 
 
