@@ -123,11 +123,18 @@ def test_a_minority_cannot_move_us_and_a_majority_can() -> None:
     vote = AddressVote()
     for i in range(MAX_VOTES):
         vote.vote(addr(i), US)
-    agreeing = len(vote)
-    for i in range(100, 100 + agreeing):
+    for i in range(100, 100 + MAX_VOTES // 2):
         assert not vote.vote(addr(i), OTHER)
     assert vote.vote(addr(200), OTHER)
     assert (vote.host, vote.port) == OTHER
+
+
+def test_rare_false_votes_do_not_add_up_to_a_majority() -> None:
+    votes, true, false = AddressVote(), SocketAddr("1.2.3.4", 5), SocketAddr("4.3.2.1", 5)
+    for number in range(1, 250):
+        votes.vote(SocketAddr(f"80.{number}.0.1", 1), true if number % 10 else false)
+        assert votes.host != false.host
+    assert (votes.host, votes.port) == true
 
 
 def test_no_port_where_nodes_see_us_at_different_ones() -> None:

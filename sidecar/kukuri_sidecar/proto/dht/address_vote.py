@@ -32,16 +32,12 @@ class AddressVote:
 
     def vote(self, voter: SocketAddr, seen: SocketAddr) -> bool:
         """Record that the node ``voter`` sees us at ``seen``; return whether the majority address changed."""
-        is_winner = seen == (self.host, self.port)
-        if is_winner and len(self._votes) >= MAX_VOTES // 2:
-            # Skip this vote: it agrees with the current result, and we already have enough votes.
-            return False
         network = network_of(voter.host)
         self._votes.pop(network, None)
         self._votes[network] = seen
         if len(self._votes) > MAX_VOTES:
             del self._votes[next(iter(self._votes))]
-        if is_winner:
+        if seen == (self.host, self.port):
             return False
         before = (self.host, self.port)
         hosts = Counter(addr.host for addr in self._votes.values())
