@@ -191,7 +191,7 @@ def _examples(transcripts: Iterable[str]) -> dict[str, tuple[Json, Json]]:
             step = _STEP.fullmatch(line)
             try:
                 message = json.loads(_NAME.sub(r'\1"<\2>"', step[3])) if step else None
-            except ValueError:  # some transcripts contain broken lines on purpose
+            except ValueError:  # some example sessions contain invalid JSON, to demonstrate parse errors
                 continue
             if step is None or not isinstance(message, dict):
                 continue

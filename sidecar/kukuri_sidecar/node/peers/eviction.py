@@ -22,7 +22,7 @@ RESERVED_SLOTS = 8
 RESERVED_SLOT_DIVISOR = 5  # A small pool reserves fewer than RESERVED_SLOTS: at most a fifth of its slots.
 # A new peer is safe from eviction for this long, unless our own dial needs one of the RESERVED_SLOTS.
 GRACE_S = 30.0
-# While the connection pool is full, we evict one unused peer at this interval.
+# To keep a slot free, a background task evicts peers that no topic uses. It pauses this long between tries.
 EVICTION_INTERVAL_S = 10.0
 
 

@@ -234,6 +234,6 @@ class Rendezvous(Service):
 
 
 async def _run(meet: CandidateDialer, candidates: Candidates) -> None:
-    # Closing the generator cancels its running DHT lookup when the search ends.
+    # Close ``candidates`` on exit, to cancel any DHT lookup that it is still running.
     async with aclosing(candidates):
         await meet.run(candidates)

@@ -301,7 +301,7 @@ class GossipLink:
         batch.receipts += receipts
 
     def _put_held(self, topic_id: TopicId) -> None:
-        """Add our own delayed payloads to the topic's next write. Call this before ending the stream."""
+        """Before a topic's stream ends, flush the locally published payloads that wait for bandwidth."""
         for payload in self.held.take_topic(topic_id):
             self._put(topic_id, payload.frame, payload.receipts, is_last=False)
 

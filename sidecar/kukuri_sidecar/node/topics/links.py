@@ -54,10 +54,9 @@ class Links:
         return self.is_spare(link) and written is not None and supersedes(written.connection, link.connection)
 
     def add(self, link: GossipLink) -> GossipLink | None:
-        """Add a connection; return None if it is our only connection to the peer.
+        """Add a link, and return the link that becomes receive-only as a result, if any.
 
-        If the peer is already connected, choose either the old or the new connection for sending. Return the
-        other connection, which becomes receive-only.
+        We send on only one link per peer. ``_replaces`` decides between the old link and the new link.
         """
         older = self._written.get(link.peer)
         if older is None:

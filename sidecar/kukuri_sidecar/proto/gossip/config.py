@@ -38,11 +38,11 @@ class MembershipConfig(Struct, frozen=True):
     # Maximum delay between attempts to fill free neighbor slots. iroh-gossip has no such timer and retries
     # only after the next Shuffle.
     refill_interval_s: float = 10.0
-    # While the active view is not full, Shuffles are sent early: first after this delay, then at doubling
-    # intervals.
+    # Shuffle interval just after we join a topic or lose a neighbor. It doubles after each Shuffle. Once the
+    # active view is full, ``shuffle_interval_s`` applies instead.
     first_shuffle_s: float = 1.0
-    # Rejoin a topic with a Neighbor message instead of a Join. Peers then recognize us as a returning member
-    # and send IHaves for their recent messages, so that we can catch up.
+    # Rejoin a topic with a Neighbor message instead of a Join. A Join would mark us as a newcomer, and peers
+    # would not offer us the messages that we missed.
     return_as_member: bool = True
     # Imitate a quirk of iroh-gossip, for simulations. When iroh-gossip accepts a neighbor, it counts its own
     # reply as a pending request. That request blocks a neighbor slot.

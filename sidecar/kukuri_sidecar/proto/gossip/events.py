@@ -129,7 +129,7 @@ class PayloadSkipped(Struct, frozen=True):
 
 
 class Withheld(Struct, frozen=True):
-    """Our send queue for ``peer`` dropped a payload. We send an IHave, so that the peer can request it."""
+    """Asks gossip to send ``peer`` an IHave for a payload that we had no bandwidth to forward."""
 
     peer: EndpointId
     topic_id: TopicId

@@ -113,11 +113,9 @@ class FastReceive(MultipathConnection):
         return self._receiving
 
     def acknowledge_late(self) -> None:
-        """Raise the ACK delay for light traffic to ``late_ack_s``.
+        """Delay our ACKs by ``late_ack_s`` while at most four packets are waiting, even full-sized ones.
 
-        By default, one full-sized datagram triggers an early ACK. After this call, it takes 5 packets of any
-        size. A peer that runs this program never stalls before the fifth packet: its congestion window is at
-        least 16 packets.
+        The delay cannot stall another sidecar, whose congestion window is at least 16 packets.
         """
         super().acknowledge_late()
         self._full_bytes = inf

@@ -115,10 +115,8 @@ class Migration:
         if response is not None and hmac.compare_digest(response, self._challenge(address)):
             self._move_to(address, self._address, now)
         elif challenges and self._is_invited and (address in self._probes or len(self._probes) < MAX_PROBED):
-            # The server's PATH_CHALLENGE got through our NAT, so probe its source address now. Send only one
-            # probe, to avoid amplifying a spoofed packet.
-            # We deliberately leave the challenge unanswered. The server then repeats it, and we get another
-            # try if our probe is lost.
+            # This path is open, so reply with a PATH_CHALLENGE of our own. One reply per packet rules out
+            # amplification. We send no PATH_RESPONSE, so the server retries and we get another chance.
             self._probes[address] = [now, *(at for at in self._probes.get(address, ()) if at > now)]
             self.due = now
 
