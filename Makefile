@@ -169,7 +169,7 @@ bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can
 bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## [NAME=rpc]: a benchmark below; without NAME throughput, CPU and latency beside the Rust endpoint
 	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
 
-bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, and nothing much worse than accepted?
+bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, also beside the release? (20 minutes)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)

@@ -103,9 +103,9 @@ def measure(parts=PARTS, turns=None, checkouts=None):
     else:
         released.command(frozen=True)  # builds it if needed
         versions = [Version(BINARY, OURS), checkout(released.FOLDER)]
-    for version in versions:
-        evict(version.binary.parent)  # a program that was just written shows 1 MiB more resident memory
     for part in parts:
+        for version in versions:
+            evict(version.binary.parent)  # the state of the page cache changes RSS by up to 4.5 MiB
         # The versions alternate in going first.
         orders = [(1, -1)[turn % 2] for turn in range(turns or TURNS[part])]
         results = [[PARTS[part](version) for version in versions[::order]][::order] for order in orders]
