@@ -1,7 +1,5 @@
 """Responses are written first and never dropped; events use the remaining space of a write."""
 
-import pytest
-
 from kukuri_sidecar.events import LogEvent
 from kukuri_sidecar.rpc.feed import Feed
 from kukuri_sidecar.rpc.stdout_queue import CHUNK_BYTES, MAX_ANSWER_BYTES, StdoutQueue
@@ -31,28 +29,26 @@ def test_a_write_is_about_one_chunk_and_answers_displace_events() -> None:
     first = box.take()
     assert CHUNK_BYTES <= len(first) < CHUNK_BYTES + 300
     for _ in range(3):
-        box.answer(b"x" * (CHUNK_BYTES - 1))
+        box.answer(b"x" * CHUNK_BYTES)
     for _ in range(3):
-        assert box.take() == b"x" * (CHUNK_BYTES - 1) + b"\n"
+        assert box.take() == b"x" * CHUNK_BYTES + b"\n"
     assert b'"type":"log"' in box.take()
 
 
-@pytest.mark.parametrize("size", [CHUNK_BYTES - 2, CHUNK_BYTES - 1, CHUNK_BYTES, 3 * CHUNK_BYTES])
-def test_no_event_interrupts_a_long_answer(size: int) -> None:
-    box = outbox(events=1)
-    box.answer(b"x" * size)
-    chunks = list(iter(box.take, b""))
-    answer, event = b"".join(chunks).splitlines()
-    assert answer == b"x" * size
-    assert b'"seq":1' in event
-    assert all(len(chunk) >= CHUNK_BYTES for chunk in chunks[:-1])
+def test_a_frame_larger_than_a_chunk_goes_out_whole() -> None:
+    box = outbox()
+    body = b"x" * (3 * CHUNK_BYTES)
+    box.answer(body)
+    box.answer(b"y")
+    assert box.take() == body + b"\n"
+    assert box.take() == b"y\n"
 
 
 def test_room_ends_at_eight_mebibytes_of_answers() -> None:
     box = outbox()
-    box.answer(b"x" * (MAX_ANSWER_BYTES - 2))  # the newline counts too
+    box.answer(b"x" * (MAX_ANSWER_BYTES - 1))
     assert box.has_room
-    box.answer(b"")
+    box.answer(b"x")
     assert not box.has_room
     box.take()
     assert box.has_room

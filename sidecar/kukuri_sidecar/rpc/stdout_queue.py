@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 
 from kukuri_sidecar.rpc.feed import Feed
@@ -22,37 +23,41 @@ class StdoutQueue:
         self._feed = feed
         self._wrap = wrap
         self._wake = wake
-        self._answers = bytearray()
+        self._answers: deque[bytes] = deque()
+        self._answer_bytes = 0
 
     @property
     def has_room(self) -> bool:
         """Whether the response queue is below its size limit. If not, reading from stdin must pause."""
-        return len(self._answers) < MAX_ANSWER_BYTES
+        return self._answer_bytes < MAX_ANSWER_BYTES
 
     @property
     def queued_bytes(self) -> int:
         """Total size of the queued responses and events."""
-        return len(self._answers) + self._feed.queued_bytes
+        return self._answer_bytes + self._feed.queued_bytes
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the response queue's (current size, maximum size) in bytes, keyed by the limit's name."""
-        return {"answer_bytes": (len(self._answers), MAX_ANSWER_BYTES)}
+        return {"answer_bytes": (self._answer_bytes, MAX_ANSWER_BYTES)}
 
     def answer(self, body: bytes) -> None:
         """Queue an encoded JSON-RPC response for stdout."""
-        self._answers += self._wrap(body)
+        self._answers.append(body)
+        self._answer_bytes += len(body)
         self._wake()
 
-    def take(self) -> bytearray:
-        """Dequeue the next chunk of output, responses first.
-
-        If the chunk is shorter than ``CHUNK_BYTES``, the queue is now empty.
-        """
-        if len(self._answers) > CHUNK_BYTES:
-            chunk = self._answers[:CHUNK_BYTES]
-            del self._answers[:CHUNK_BYTES]
-            return chunk
-        chunk, self._answers = self._answers, bytearray()
-        while len(chunk) < CHUNK_BYTES and (event := self._feed.take()) is not None:
-            chunk += self._wrap(event)
-        return chunk
+    def take(self) -> bytes:
+        """Dequeue frames, responses first, until they total at least CHUNK_BYTES or the queue is empty."""
+        out: list[bytes] = []
+        size = 0
+        while self._answers and size < CHUNK_BYTES:
+            body = self._answers.popleft()
+            self._answer_bytes -= len(body)
+            frame = self._wrap(body)
+            size += len(frame)
+            out.append(frame)
+        while size < CHUNK_BYTES and (event := self._feed.take()) is not None:
+            frame = self._wrap(event)
+            size += len(frame)
+            out.append(frame)
+        return b"".join(out)
