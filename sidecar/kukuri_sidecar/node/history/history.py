@@ -54,6 +54,7 @@ class History(Service):
         self._inherited: dict[TopicId, Archive] = {}
         self._unsaved: dict[TopicId, None] = {}
         self._has_changed = anyio.Event()
+        self._is_urgent = anyio.Event()
         self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame)
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
 
@@ -74,8 +75,9 @@ class History(Service):
         task_status.started()
         while True:
             await self._has_changed.wait()
-            await anyio.sleep(SAVE_S)
-            self._has_changed = anyio.Event()
+            with anyio.move_on_after(SAVE_S):
+                await self._is_urgent.wait()
+            self._has_changed, self._is_urgent = anyio.Event(), anyio.Event()
             if not await self._save():
                 self._context.timer_queue.set(
                     "save history", anyio.current_time() + RETRY_S, lambda _: self._has_changed.set()
@@ -205,10 +207,12 @@ class History(Service):
         self._topics.swarm.history.listener = self
         self._topics.record_with(topic_id, self._open[topic_id])
 
-    def _changed(self, topic_id: TopicId) -> None:
+    def _changed(self, topic_id: TopicId, is_urgent: bool) -> None:
         if self._profile:
             self._unsaved[topic_id] = None
             self._has_changed.set()
+            if is_urgent:
+                self._is_urgent.set()
 
     async def _save(self) -> bool:
         """Save the messages of every topic with unsaved changes; return whether all writes succeeded."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import anyio
 
@@ -13,7 +13,7 @@ from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import HistoryExchange
 from kukuri_sidecar.proto.history.limits import HistoryLimits
-from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -23,7 +23,10 @@ EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval
 
 
 class TopicHistory:
-    """Stores a topic's messages and syncs them with neighbours. Calls ``changed`` when a save is needed."""
+    """Stores a topic's messages and syncs them with neighbours.
+
+    Calls ``changed(topic_id, is_urgent)`` when a save is needed.
+    """
 
     def __init__(
         self,
@@ -31,7 +34,7 @@ class TopicHistory:
         topics: Topics,
         topic_id: TopicId,
         archive: Archive,
-        changed: Callable[[TopicId], None],
+        changed: Callable[[TopicId, bool], None],
     ) -> None:
         self.archive = archive
         self._context = context
@@ -56,18 +59,35 @@ class TopicHistory:
         count = len(self.archive)
         self.archive.trim(self._context.wall_ms())
         if len(self.archive) != count:
-            self._changed(self._topic_id)
+            self._changed(self._topic_id, False)
 
-    def record(self, content: bytes) -> bool:
+    def can_store(self, size: int) -> bool:
+        """Return whether an envelope of ``size`` bytes is small enough to be stored."""
+        return size <= self._largest_bytes
+
+    def record(self, content: bytes, envelope: Envelope) -> bool:
         """Add a verified message to the topic's history; return False if the message is a duplicate.
 
-        Unsigned and oversize messages are not stored, but the result is still True.
+        Oversize messages are not stored, but the result is still True.
         """
-        envelope = parse_envelope(content)
-        if envelope is None or len(content) > self._largest_bytes:
+        if not self.can_store(len(content)):
             return True
-        self._changed(self._topic_id)
+        self._changed(self._topic_id, False)
         return self.archive.add(position_of(envelope), content, self._context.wall_ms())
+
+    def holds(self, source: bytes, seq: int) -> bool:
+        """Return whether the message is stored now."""
+        return any(self.numbered(source, seq, seq))
+
+    def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+        """Yield (seq, envelope) for the stored messages of ``source`` from ``first`` to ``last``, ascending."""
+        return self.archive.numbered(source, first, last)
+
+    def announce(self) -> None:
+        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
+        self._exchange.offer_again(anyio.current_time())
+        self._wake()
+        self._changed(self._topic_id, True)
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start or restart exchanging history with a neighbour."""
@@ -95,9 +115,8 @@ class TopicHistory:
             self._exchange.on_request(peer, message, now)
         else:
             for envelope, content in self._exchange.on_page(peer, message, now, self._context.wall_ms()):
-                self._changed(self._topic_id)
-                if envelope.author != self._context.secret.endpoint_id:
-                    self._topics.deliver_late(self._topic_id, peer, envelope, content)
+                self._changed(self._topic_id, False)
+                self._topics.deliver_late(self._topic_id, peer, envelope, content)
 
     @property
     def _largest_bytes(self) -> int:

@@ -16,7 +16,7 @@ from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.author_order import AuthorOrder
 from kukuri_sidecar.proto.gossip.events import Delivered
-from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -93,7 +93,9 @@ class Deliveries:
             if topic.recorder is None:
                 first_ms, last_ms = topic.unrecorded_ms or (time_ms, time_ms)
                 topic.unrecorded_ms = (min(first_ms, time_ms), max(last_ms, time_ms))
-            elif not topic.recorder.record(message.content):
+            elif (parsed := parse_envelope(message.content)) and not topic.recorder.record(
+                message.content, parsed
+            ):
                 return  # The history already holds this message, so it is a duplicate.
         topic.messages_in += 1
         if topic.latest is not None:
@@ -125,6 +127,8 @@ class Deliveries:
         The caller detects duplicates by checking our own history. That check misses messages that we
         delivered before history was enabled, so we skip those here.
         """
+        if envelope.author == self._envelopes._secret.endpoint_id:
+            return
         topic = self._topics[topic_id]
         first_ms, last_ms = topic.unrecorded_ms or (0, -1)
         if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):

@@ -17,6 +17,7 @@ from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
+from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
@@ -173,8 +174,8 @@ class Publisher:
         self, topic: JoinedTopic, name: MessageId, content: bytes, *, neighbors_only: bool
     ) -> None:
         topic.messages_out += 1
-        if topic.recorder and not neighbors_only:
-            topic.recorder.record(content)
+        if topic.recorder and not neighbors_only and (envelope := parse_envelope(content)):
+            topic.recorder.record(content, envelope)
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
 
 

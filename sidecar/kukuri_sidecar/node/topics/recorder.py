@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Protocol
 
 from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.ids import EndpointId
 
 # We do not store messages above this size, because resending them would fill most of a peer's send queue.
@@ -18,8 +20,23 @@ class Recorder(Protocol):
     def limits(self) -> HistoryLimits:
         """The limits on the age, number and size of stored messages."""
 
-    def record(self, content: bytes) -> bool:
-        """Store a verified message that was just published or received; return False for a duplicate."""
+    def can_store(self, size: int) -> bool:
+        """Return whether an envelope of ``size`` bytes is small enough to be stored."""
+
+    def record(self, content: bytes, envelope: Envelope) -> bool:
+        """Store a verified message that was just published or received; ``envelope`` is ``content``, parsed.
+
+        Returns False for a duplicate, also if the first copy has been evicted.
+        """
+
+    def holds(self, source: bytes, seq: int) -> bool:
+        """Return whether the message is stored now. ``source`` is its author (32 bytes) and session (4)."""
+
+    def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+        """Yield (seq, envelope) for the stored messages of ``source`` from ``first`` to ``last``, ascending."""
+
+    def announce(self) -> None:
+        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
 
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start exchanging history with a new neighbour, or restart after it has reconnected."""

@@ -263,6 +263,10 @@ class Topics(Service):
             for peer in topic.join.neighbors:
                 recorder.neighbor_up(peer)
 
+    def host_has_room(self, topic_id: TopicId) -> bool:
+        """Return whether the host keeps up with the topic's messages."""
+        return True
+
     def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
         """Return the topics in which the peer is our neighbour."""
         return tuple(t.topic_id for t in self._topics.values() if endpoint_id in t.join.neighbors)

@@ -96,6 +96,12 @@ class Archive:
         for position in reversed(self._kept[:end]):
             yield position, self.rows[position]
 
+    def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+        """Yield (seq, signed message) for the messages of ``source`` from ``first`` to ``last``, ascending."""
+        for (one, seq), position in sorted((numbering_of(position), position) for position in self._kept):
+            if one == source and first <= seq <= last:
+                yield seq, self.rows[position]
+
     def ranges(self) -> tuple[SeqRange, ...]:
         """Summarise the stored messages, so that a neighbour can skip them when it sends us history.
 

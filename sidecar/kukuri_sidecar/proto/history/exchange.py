@@ -16,7 +16,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.fetch import Fetch
-from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.envelope import FLAG_FOREIGN_AUTHOR, Envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -37,6 +37,7 @@ class _Partner(Struct):
     """
 
     offer_at: float
+    offered_at: float = -inf
     request_at: float = inf
     requested_at: float = -inf
     fetch: Fetch | None = None
@@ -71,6 +72,12 @@ class HistoryExchange(Struct):
         """Stop exchanging history with a peer that is no longer a neighbour."""
         self.partners.pop(peer, None)
 
+    def offer_again(self, now: float) -> None:
+        """Schedule an offer to each neighbour that keeps history, because we have something new."""
+        for partner in self.partners.values():
+            if partner.request_at < inf:
+                partner.offer_at = min(partner.offer_at, max(now, partner.offered_at + REPEAT_S))
+
     def on_offer(self, peer: EndpointId, now: float) -> None:
         """Schedule a history request to ``peer``, which has told us that it stores past messages."""
         if partner := self.partners.get(peer):
@@ -102,6 +109,8 @@ class HistoryExchange(Struct):
         fresh = []
         for envelope, content in fetch.check(page, now):
             position = position_of(envelope)
+            if envelope.flags & FLAG_FOREIGN_AUTHOR:
+                continue
             if position > self.archive.floor(wall_ms) and self.archive.add(position, content, wall_ms):
                 fresh.append((envelope, content))
         if not page.is_last:
@@ -131,7 +140,7 @@ class HistoryExchange(Struct):
         # Visit the neighbours in order of their request deadlines, so that none is starved.
         for peer, partner in sorted(self.partners.items(), key=lambda item: item[1].request_at):
             if now >= partner.offer_at and may_send(peer):
-                partner.offer_at = inf
+                partner.offered_at, partner.offer_at = now, inf
                 yield peer, None
             if now >= self._request_at(partner) and may_send(peer):
                 partner.requested_at, partner.request_at = now, now + REFRESH_S
