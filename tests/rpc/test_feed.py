@@ -528,3 +528,28 @@ def test_it_knows_whether_a_question_would_be_heard() -> None:
     assert not started((["topic.*"], None), (None, [TOPICS[1]])).hears(question)
     assert started((["topic.*"], None), (["provider.request"], None)).hears(question)
     assert started((None, [TOPICS[0]])).hears(question)
+
+
+def test_a_topic_has_room_until_all_its_subscriptions_are_half_full() -> None:
+    hub = Feed(nothing)
+    assert hub.has_room(TOPICS[0])
+    hub.subscribe(None, TOPICS[:2])
+    hub.subscribe(["peer.*"], None)
+    for queued in range(1, MAX_EVENTS // 2 + 2):
+        hub.publish(message(), 0, 0)
+        assert hub.has_room(TOPICS[0]) == (queued < MAX_EVENTS // 2)
+    assert not hub.has_room(TOPICS[1])
+    assert hub.has_room(TOPICS[2])
+    hub.subscribe(None, TOPICS[:1])
+    assert hub.has_room(TOPICS[0])
+
+
+@pytest.mark.parametrize("subscriptions", [1, 2, MAX_SUBSCRIPTIONS])
+def test_large_messages_that_wait_for_room_are_not_lost(subscriptions: int) -> None:
+    hub = Feed(nothing)
+    for _ in range(subscriptions):
+        hub.subscribe(None, None)
+    while hub.has_room(TOPICS[0]):
+        hub.publish(message(payload=bytes(100_000)), 0, 0)
+    assert hub.lost == 0
+    assert hub.queued_bytes >= feed.MAX_BYTES // 2

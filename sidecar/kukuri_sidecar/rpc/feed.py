@@ -124,6 +124,20 @@ class Feed:
         topic_id: str | None = getattr(event, "topic_id", None)
         return any(one.wants(TYPE_NAMES[type(event)], topic_id) for one in self._subscriptions.values())
 
+    def has_room(self, topic_id: str) -> bool:
+        """Return False if the next `topic.message` of a topic should wait for the application to read.
+
+        That is the case when some subscriptions want the message and all of them are half full.
+        """
+        is_wanted = False
+        for one in self._subscriptions.values():
+            if one.wants("topic.message", topic_id):
+                # The subscriptions share MAX_BYTES, and one within its equal share never loses an event.
+                if 2 * one.length < MAX_EVENTS and 2 * one.bytes * len(self._subscriptions) < MAX_BYTES:
+                    return True
+                is_wanted = True
+        return not is_wanted
+
     def publish(self, event: events.Event, now: float, ts_ms: int) -> None:
         """Queue an event for every matching subscription. Throttling may delay a state-change event."""
         if not self._subscriptions:
