@@ -1268,6 +1268,25 @@ export interface TopicDisclosure {
   rendezvous: Array<"announce" | "provider" | "tracker">;
 }
 
+/** Signed messages of an author are missing, and no neighbour can supply them. The event takes their place in the order. If one of them turns up after all, it is still delivered. */
+export interface TopicGapEvent {
+  type: "topic.gap";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** Endpoint id of the author. */
+  author: string;
+  /** The author's session, see `topic.message`. */
+  author_session: number;
+  /** `author_seq` of the first missing message. */
+  first_seq: number;
+  /** `author_seq` of the last missing message. */
+  last_seq: number;
+  /** false: they were published with `keep: false`, so no history lacks them. */
+  keep: boolean;
+  /** true: a later signed message of the session shows that they exist. false: only a neighbour says so. */
+  verified: boolean;
+}
+
 /** Number of topics in each state. */
 export interface TopicHealth {
   /** Topics with at least one neighbour. */
@@ -1345,7 +1364,7 @@ export interface TopicInvalidEvent {
   topic_id: string;
   /** Number of messages rejected in this topic so far. */
   count: number;
-  /** Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature`, `too_many` (its author sends more than 50 per second) or `too_large` (the neighbour has joined with a higher `max_message_bytes`). */
+  /** Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago) or `from_the_future` (more than 30 s ahead), by its author's clock if that can be learnt; `replayed`, `bad_signature`, `too_many` (its author exceeds `author_per_s`; it is fetched later at that rate) or `too_large` (the neighbour has joined with a higher `max_message_bytes`). */
   reason: string;
   /** The neighbour that passed it on; it need not be the author. */
   delivered_from: string;
@@ -1373,6 +1392,10 @@ export interface TopicJoinParams {
   remember?: boolean | null;
   /** How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole. Default: null. */
   rendezvous?: RendezvousParams | null;
+  /** true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: keep the setting, which is false for a new topic. Default: null. */
+  allow_unsigned?: boolean | null;
+  /** Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic. Default: null. */
+  author_per_s?: number | null;
   /** Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole. Default: null. */
   history?: HistoryParams | null;
 }
@@ -1425,7 +1448,7 @@ export interface TopicListResult {
   cursor: string | null;
 }
 
-/** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered. */
+/** A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. In mode `signed`, the messages of one `author_session` arrive in the order of `author_seq`, unless `late` is true, and `topic.gap` names those that are missing. */
 export interface TopicMessageEvent {
   type: "topic.message";
   /** A topic id: 32 bytes, as 64 lower-case hex digits. */
@@ -1438,17 +1461,17 @@ export interface TopicMessageEvent {
   delivered_from: string;
   /** `swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender. */
   scope: "neighbors" | "swarm";
-  /** Number of peers that have passed the message on before it arrived; null for scope `neighbors` and if `late` is true. */
+  /** Number of peers that have passed the message on before it arrived; null for scope `neighbors`, if `late` is true, and if the message was fetched from a neighbour. */
   round: number | null;
   /** Endpoint id of the author, proven by a signature; null if the message is not signed. */
   author: string | null;
   /** true: the message was signed, and the signature is valid. */
   verified: boolean;
-  /** Random number that the author's process has chosen at its start; null if the message is not signed. */
+  /** Random number that the author's process has chosen at its start, one each for ordinary messages, those with `keep: false` and those for `neighbors`; null if the message is not signed. */
   author_session: number | null;
   /** Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed. */
   author_seq: number | null;
-  /** true: a neighbour has supplied the message from its history, see `history` of `topic.join`. Such messages come newest first. */
+  /** true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after a later one of its session was delivered. */
   late: boolean;
   /** Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed. */
   author_time_ms: number | null;
@@ -1462,11 +1485,15 @@ export interface TopicPublishParams {
   payload_b64: string;
   /** `swarm`: to all members. `neighbors`: only to the direct neighbours of this node. Default: "swarm". */
   scope?: "neighbors" | "swarm";
-  /** What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message in memory until there is one; at most 64 per topic. Default: "error". */
+  /** What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message until there is one. A topic with `history` stores it there at once, unless `queue_ttl_ms` is given. Otherwise at most 64 messages per topic wait, in memory. Default: "error". */
   if_isolated?: "error" | "queue";
-  /** How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. Default: 30000. */
-  queue_ttl_ms?: number;
-  /** true: report by a `topic.published` event whether neighbours have received the message. Default: false. */
+  /** What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order, and up to 4,096 may wait. Default: "error". */
+  if_busy?: "error" | "wait";
+  /** false: the message is live only, like a cursor position, and no history keeps it. Default: true. */
+  keep?: boolean;
+  /** How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. null: as long as the history keeps it, or else 30 s. Default: null. */
+  queue_ttl_ms?: number | null;
+  /** true: report by a `topic.published` event whether neighbours have taken the message. Default: false. */
   confirm?: boolean;
 }
 
@@ -1487,10 +1514,29 @@ export interface TopicPublishedEvent {
   topic_id: string;
   /** Id of the message, from the result of `topic.publish`. */
   message_id: string;
-  /** `acked`: two neighbours have received it, or the only one that can accept it. `refused`: it is signed, and most neighbours that got it report a clock by which it is too new or too old; `diagnostics.run` shows the difference. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. */
-  state: "acked" | "expired" | "failed" | "refused";
+  /** `acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, or queued for too long. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it. */
+  state: "acked" | "expired" | "failed" | "refused" | "stored";
   /** Number of neighbours that have acknowledged it, except those that refuse it. */
   acked_by: number;
+  /** For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others have joined in mode `signed`. Otherwise null. Default: null. */
+  reason?: string | null;
+}
+
+/** A message of this node was missing from its own history, and a neighbour has supplied it. This happens after a profile was restored from a backup, or after a crash. */
+export interface TopicRestoredEvent {
+  type: "topic.restored";
+  /** A topic id: 32 bytes, as 64 lower-case hex digits. */
+  topic_id: string;
+  /** Id of the message, the same for all members. */
+  message_id: string;
+  /** The message, in standard base64 with padding. */
+  payload_b64: string;
+  /** The session in which this node published it. */
+  author_session: number;
+  /** Number of the message in that session. */
+  author_seq: number;
+  /** Unix time in milliseconds at which it was signed. */
+  author_time_ms: number;
 }
 
 /** A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state. */
@@ -1509,7 +1555,7 @@ export interface TopicStateEvent {
 }
 
 /** Params of an `event` notification. Ignore events of an unknown `type`. */
-export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent);
+export type AnyEvent = (EventHeader) & (NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent);
 
 /** Methods by name: what they take, what they give. */
 export interface Methods {

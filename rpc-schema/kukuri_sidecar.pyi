@@ -1168,6 +1168,24 @@ class TopicDisclosure(TypedDict, total=False):
     rendezvous: Required[list[Literal["announce", "provider", "tracker"]]]
     """The rendezvous schemes in use, see `rendezvous.schemes` of `topic.join`."""
 
+class TopicGapEvent(EventHeader, total=False):
+    """Signed messages of an author are missing, and no neighbour can supply them. The event takes their place in the order. If one of them turns up after all, it is still delivered."""
+    type: Required[Literal["topic.gap"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    author: Required[str]
+    """Endpoint id of the author."""
+    author_session: Required[int]
+    """The author's session, see `topic.message`."""
+    first_seq: Required[int]
+    """`author_seq` of the first missing message."""
+    last_seq: Required[int]
+    """`author_seq` of the last missing message."""
+    keep: Required[bool]
+    """false: they were published with `keep: false`, so no history lacks them."""
+    verified: Required[bool]
+    """true: a later signed message of the session shows that they exist. false: only a neighbour says so."""
+
 class TopicHealth(TypedDict, total=False):
     """Number of topics in each state."""
     joined: Required[int]
@@ -1242,7 +1260,7 @@ class TopicInvalidEvent(EventHeader, total=False):
     count: Required[int]
     """Number of messages rejected in this topic so far."""
     reason: Required[str]
-    """Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 s), `replayed`, `bad_signature`, `too_many` (its author sends more than 50 per second) or `too_large` (the neighbour has joined with a higher `max_message_bytes`)."""
+    """Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, `expired` (signed more than 2 min ago) or `from_the_future` (more than 30 s ahead), by its author's clock if that can be learnt; `replayed`, `bad_signature`, `too_many` (its author exceeds `author_per_s`; it is fetched later at that rate) or `too_large` (the neighbour has joined with a higher `max_message_bytes`)."""
     delivered_from: Required[str]
     """The neighbour that passed it on; it need not be the author."""
     size: int | None
@@ -1268,6 +1286,10 @@ class TopicJoinParams(TypedDict, total=False):
     """true: join the topic again after a restart, with the same `rendezvous`. null: keep the setting, which is false for a new topic."""
     rendezvous: RendezvousParams | None
     """How to search for members. null: keep the setting, which for a new topic is the configured one. A new value replaces the old one as a whole."""
+    allow_unsigned: bool | None
+    """true: in mode `signed`, also deliver and forward unsigned messages, with `verified` false. null: keep the setting, which is false for a new topic."""
+    author_per_s: int | None
+    """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
 
@@ -1315,7 +1337,7 @@ class TopicListResult(TypedDict, total=False):
     """Position in the list. In params: the `cursor` of the previous page, null for the first page. In a result: null if there are no more pages."""
 
 class TopicMessageEvent(EventHeader, total=False):
-    """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one `author_session` means that messages were lost or delayed. Delayed messages are still delivered."""
+    """A message from another topic member has arrived. Each message is delivered once. Messages from the same neighbour arrive in order. In mode `signed`, the messages of one `author_session` arrive in the order of `author_seq`, unless `late` is true, and `topic.gap` names those that are missing."""
     type: Required[Literal["topic.message"]]
     topic_id: Required[str]
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
@@ -1328,17 +1350,17 @@ class TopicMessageEvent(EventHeader, total=False):
     scope: Required[Literal["neighbors", "swarm"]]
     """`swarm`: sent to all members. `neighbors`: sent only to direct neighbours of the sender."""
     round: Required[int | None]
-    """Number of peers that have passed the message on before it arrived; null for scope `neighbors` and if `late` is true."""
+    """Number of peers that have passed the message on before it arrived; null for scope `neighbors`, if `late` is true, and if the message was fetched from a neighbour."""
     author: Required[str | None]
     """Endpoint id of the author, proven by a signature; null if the message is not signed."""
     verified: Required[bool]
     """true: the message was signed, and the signature is valid."""
     author_session: Required[int | None]
-    """Random number that the author's process has chosen at its start; null if the message is not signed."""
+    """Random number that the author's process has chosen at its start, one each for ordinary messages, those with `keep: false` and those for `neighbors`; null if the message is not signed."""
     author_seq: Required[int | None]
     """Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed."""
     late: Required[bool]
-    """true: a neighbour has supplied the message from its history, see `history` of `topic.join`. Such messages come newest first."""
+    """true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after a later one of its session was delivered."""
     author_time_ms: Required[int | None]
     """Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed."""
 
@@ -1351,11 +1373,15 @@ class TopicPublishParams(TypedDict, total=False):
     scope: Literal["neighbors", "swarm"]
     """`swarm`: to all members. `neighbors`: only to the direct neighbours of this node."""
     if_isolated: Literal["error", "queue"]
-    """What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message in memory until there is one; at most 64 per topic."""
-    queue_ttl_ms: int
-    """How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire."""
+    """What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message until there is one. A topic with `history` stores it there at once, unless `queue_ttl_ms` is given. Otherwise at most 64 messages per topic wait, in memory."""
+    if_busy: Literal["error", "wait"]
+    """What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order, and up to 4,096 may wait."""
+    keep: bool
+    """false: the message is live only, like a cursor position, and no history keeps it."""
+    queue_ttl_ms: int | None
+    """How long a queued message waits at most, in milliseconds. In mode `signed` at most 90 s, because signatures expire. null: as long as the history keeps it, or else 30 s."""
     confirm: bool
-    """true: report by a `topic.published` event whether neighbours have received the message."""
+    """true: report by a `topic.published` event whether neighbours have taken the message."""
 
 class TopicPublishResult(TypedDict, total=False):
     """Result of `topic.publish`: the message's id and its delivery status so far."""
@@ -1373,10 +1399,28 @@ class TopicPublishedEvent(EventHeader, total=False):
     """A topic id: 32 bytes, as 64 lower-case hex digits."""
     message_id: Required[str]
     """Id of the message, from the result of `topic.publish`."""
-    state: Required[Literal["acked", "expired", "failed", "refused"]]
-    """`acked`: two neighbours have received it, or the only one that can accept it. `refused`: it is signed, and most neighbours that got it report a clock by which it is too new or too old; `diagnostics.run` shows the difference. `expired`: not acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."""
+    state: Required[Literal["acked", "expired", "failed", "refused", "stored"]]
+    """`acked`: a neighbour has taken it as valid; the event waits briefly for a second one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, or queued for too long. `failed`: the topic was left before the queued message could be sent, or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and nobody has acknowledged it yet; members with history will still get it."""
     acked_by: Required[int]
     """Number of neighbours that have acknowledged it, except those that refuse it."""
+    reason: str | None
+    """For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others have joined in mode `signed`. Otherwise null."""
+
+class TopicRestoredEvent(EventHeader, total=False):
+    """A message of this node was missing from its own history, and a neighbour has supplied it. This happens after a profile was restored from a backup, or after a crash."""
+    type: Required[Literal["topic.restored"]]
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 lower-case hex digits."""
+    message_id: Required[str]
+    """Id of the message, the same for all members."""
+    payload_b64: Required[str]
+    """The message, in standard base64 with padding."""
+    author_session: Required[int]
+    """The session in which this node published it."""
+    author_seq: Required[int]
+    """Number of the message in that session."""
+    author_time_ms: Required[int]
+    """Unix time in milliseconds at which it was signed."""
 
 class TopicStateEvent(EventHeader, total=False):
     """A topic's state or neighbour count has changed. The event is sent at most once per second for each topic and carries the latest state."""
@@ -1392,7 +1436,7 @@ class TopicStateEvent(EventHeader, total=False):
     reason: Required[str | None]
     """Why there is no neighbour: an error kind, or the `reason` of the last `topic.neighbor_down`. null: no reason is known or needed."""
 
-AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
+AnyEvent: TypeAlias = NodeChangedEvent | HealthChangedEvent | DiagnosticsResultEvent | SourceChangedEvent | PeerStateEvent | PeerMessageEvent | IdentityDuplicateEvent | TopicStateEvent | PeerFoundEvent | PublishedEvent | ProviderRequestEvent | NeighborUpEvent | NeighborDownEvent | TopicMessageEvent | TopicGapEvent | TopicRestoredEvent | TopicInvalidEvent | TopicPublishedEvent | LogEvent | LaggedEvent
 
 class Call(Protocol):
     @overload

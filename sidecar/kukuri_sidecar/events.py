@@ -359,9 +359,8 @@ class NeighborDownEvent(Event, tag="topic.neighbor_down"):
 class TopicMessageEvent(Event, tag="topic.message"):
     """A message from another topic member has arrived. Each message is delivered once.
 
-    Messages from the same neighbour arrive in order. Mode `signed` also keeps each author's messages in
-    order: a message waits up to 200 ms for a missing predecessor. A gap in `author_seq` within one
-    `author_session` means that messages were lost or delayed. Delayed messages are still delivered.
+    Messages from the same neighbour arrive in order. In mode `signed`, the messages of one `author_session`
+    arrive in the order of `author_seq`, unless `late` is true, and `topic.gap` names those that are missing.
     """
 
     topic_id: TopicIdHex
@@ -382,7 +381,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
         int | None,
         Meta(
             description="Number of peers that have passed the message on before it arrived; null for scope "
-            "`neighbors` and if `late` is true."
+            "`neighbors`, if `late` is true, and if the message was fetched from a neighbour."
         ),
     ]
     author: Annotated[
@@ -395,8 +394,9 @@ class TopicMessageEvent(Event, tag="topic.message"):
     author_session: Annotated[
         int | None,
         Meta(
-            description="Random number that the author's process has chosen at its start; null if the "
-            "message is not signed."
+            description="Random number that the author's process has chosen at its start, one each for "
+            "ordinary messages, those with `keep: false` and those for `neighbors`; null if the message is "
+            "not signed."
         ),
     ]
     author_seq: Annotated[
@@ -409,8 +409,9 @@ class TopicMessageEvent(Event, tag="topic.message"):
     late: Annotated[
         bool,
         Meta(
-            description="true: a neighbour has supplied the message from its history, see `history` of "
-            "`topic.join`. Such messages come newest first."
+            description="true: the message is not live, and may be out of order. It comes from a neighbour's "
+            "history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived "
+            "after a later one of its session was delivered."
         ),
     ]
     author_time_ms: Annotated[
@@ -420,6 +421,43 @@ class TopicMessageEvent(Event, tag="topic.message"):
             "clock; null if the message is not signed."
         ),
     ]
+
+
+class TopicGapEvent(Event, tag="topic.gap"):
+    """Signed messages of an author are missing, and no neighbour can supply them.
+
+    The event takes their place in the order. If one of them turns up after all, it is still delivered.
+    """
+
+    topic_id: TopicIdHex
+    author: Annotated[EndpointIdHex, Meta(description="Endpoint id of the author.")]
+    author_session: Annotated[int, Meta(description="The author's session, see `topic.message`.")]
+    first_seq: Annotated[int, Meta(description="`author_seq` of the first missing message.")]
+    last_seq: Annotated[int, Meta(description="`author_seq` of the last missing message.")]
+    keep: Annotated[
+        bool, Meta(description="false: they were published with `keep: false`, so no history lacks them.")
+    ]
+    verified: Annotated[
+        bool,
+        Meta(
+            description="true: a later signed message of the session shows that they exist. false: only a "
+            "neighbour says so."
+        ),
+    ]
+
+
+class TopicRestoredEvent(Event, tag="topic.restored"):
+    """A message of this node was missing from its own history, and a neighbour has supplied it.
+
+    This happens after a profile was restored from a backup, or after a crash.
+    """
+
+    topic_id: TopicIdHex
+    message_id: Annotated[MessageIdHex, Meta(description="Id of the message, the same for all members.")]
+    payload_b64: Annotated[bytes, Meta(description="The message, in standard base64 with padding.")]
+    author_session: Annotated[int, Meta(description="The session in which this node published it.")]
+    author_seq: Annotated[int, Meta(description="Number of the message in that session.")]
+    author_time_ms: Annotated[int, Meta(description="Unix time in milliseconds at which it was signed.")]
 
 
 class TopicInvalidEvent(Event, tag="topic.invalid"):
@@ -435,9 +473,10 @@ class TopicInvalidEvent(Event, tag="topic.invalid"):
         str,
         Meta(
             description="Why the latest one was rejected: `unsigned` (in mode `signed`), `malformed`, "
-            "`expired` (signed more than 2 min ago), `from_the_future` (the clocks differ by more than 30 "
-            "s), `replayed`, `bad_signature`, `too_many` (its author sends more than 50 per second) or "
-            "`too_large` (the neighbour has joined with a higher `max_message_bytes`)."
+            "`expired` (signed more than 2 min ago) or `from_the_future` (more than 30 s ahead), by its "
+            "author's clock if that can be learnt; `replayed`, `bad_signature`, `too_many` (its author "
+            "exceeds `author_per_s`; it is fetched later at that rate) or `too_large` "
+            "(the neighbour has joined with a higher `max_message_bytes`)."
         ),
     ]
     delivered_from: Annotated[
@@ -460,18 +499,26 @@ class TopicPublishedEvent(Event, tag="topic.published"):
         MessageIdHex, Meta(description="Id of the message, from the result of `topic.publish`.")
     ]
     state: Annotated[
-        Literal["acked", "refused", "expired", "failed"],
+        Literal["acked", "refused", "expired", "failed", "stored"],
         Meta(
-            description="`acked`: two neighbours have received it, or the only one that can accept it. "
-            "`refused`: it is signed, and most neighbours that got it report a clock by which it is too new "
-            "or too old; `diagnostics.run` shows the difference. `expired`: not "
-            "acknowledged within 30 s, or queued for longer than `queue_ttl_ms`. `failed`: the topic was "
-            "left before the queued message could be sent, or it has become a `duplicate_message` meanwhile."
+            description="`acked`: a neighbour has taken it as valid; the event waits briefly for a second "
+            "one. A Rust node or a sidecar 0.1.0 can only show that it has received the bytes. `refused`: "
+            "most neighbours that got it reject it, see `reason`. `expired`: not acknowledged within 30 s, "
+            "or queued for too long. `failed`: the topic was left before the queued message could be sent, "
+            "or it has become a `duplicate_message` meanwhile. `stored`: it was queued in the history and "
+            "nobody has acknowledged it yet; members with history will still get it."
         ),
     ]
     acked_by: Annotated[
         int, Meta(description="Number of neighbours that have acknowledged it, except those that refuse it.")
     ]
+    reason: Annotated[
+        str | None,
+        Meta(
+            description="For `refused`: the cause, as in `topic.invalid`. `unsigned` means that the others "
+            "have joined in mode `signed`. Otherwise null."
+        ),
+    ] = None
 
 
 class LogEvent(Event, tag="log"):
@@ -514,6 +561,8 @@ EVENTS: tuple[type[Event], ...] = (
     NeighborUpEvent,
     NeighborDownEvent,
     TopicMessageEvent,
+    TopicGapEvent,
+    TopicRestoredEvent,
     TopicInvalidEvent,
     TopicPublishedEvent,
     LogEvent,

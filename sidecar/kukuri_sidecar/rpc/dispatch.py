@@ -69,7 +69,11 @@ class Handler(Protocol):
 
     @property
     def is_plain(self) -> bool:
-        """Whether the method is synchronous: it returns its result, never an awaitable."""
+        """Whether the method does its work at once.
+
+        If it returns an awaitable all the same, it only waits in a line that has its own bound, so the
+        request does not count as executing.
+        """
         ...
 
     def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
@@ -108,6 +112,7 @@ class Dispatcher:
         self._refuse = refuse
         self._on_error = on_error
         self._requests: set[_Request] = set()  # all requests that are executing or waiting to start
+        self._not_begun: set[_Request] = set()  # those whose method has not started to run
         self._by_id: dict[tuple[type, Id], _Request] = {}
         self._waiting: deque[_Request] = deque()
         self._executing = 0
@@ -221,11 +226,13 @@ class Dispatcher:
             return reply(answer(request_id, outcome), (call,))
         request = _Request(name, handler, params, call, reply, size)
         self._track(request)
-        self._run(request, _await_early(request, outcome))
+        if handler.is_plain:
+            self._begin(request)
+        self._run(request, self._await(request, outcome))
 
     def _can_run_inline(self) -> bool:
         """Return whether a new request can run inline now without overtaking an earlier request."""
-        return self._may_start() and (not self._requests or all(one.has_begun for one in self._requests))
+        return self._may_start() and not self._not_begun
 
     def _admit(self, request: _Request) -> None:
         if self._executing < MAX_EXECUTING and not self._waiting and self._may_start():
@@ -244,6 +251,7 @@ class Dispatcher:
     def _track(self, request: _Request) -> None:
         """Register a request as pending until ``_finish`` sends its response."""
         self._requests.add(request)
+        self._not_begun.add(request)
         self._idle.clear()
         self._held_bytes += request.size
         if request.key is not None:
@@ -256,7 +264,22 @@ class Dispatcher:
             return self._finish(request, error)
         self._executing += 1
         request.is_executing = True
-        self._run(request, _through_library(request))
+        self._run(request, _through_library(request, self._begin))
+
+    def _begin(self, request: _Request) -> None:
+        """Note that a request's method runs, so that later requests cannot overtake it any more."""
+        self._not_begun.discard(request)
+        if request.is_executing and request.handler.is_plain:
+            request.is_executing = False
+            self._executing -= 1
+            asyncio.get_running_loop().call_soon(self.pump)
+
+    async def _await(self, request: _Request, outcome: Awaitable[Raw]) -> Raw | SidecarError:
+        self._begin(request)
+        try:
+            return _encoded(await outcome, request.name)
+        except Exception as exc:  # every exception of a method must become an error response
+            return _as_error(exc, request.name)
 
     def _run(self, request: _Request, work: Coroutine[Any, Any, Raw | SidecarError]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -287,6 +310,7 @@ class Dispatcher:
 
     def _finish(self, request: _Request, outcome: Raw | SidecarError) -> None:
         self._requests.remove(request)
+        self._not_begun.discard(request)
         self._held_bytes -= request.size
         self._executing -= request.is_executing
         if request.key is not None:
@@ -337,7 +361,6 @@ class _Request:
     # The task that runs this request, kept for cancellation. None while the request is queued.
     # The result type is Any because the jsonrpcserver library may create the task.
     task: asyncio.Task[Any] | None = None
-    has_begun = False  # True once the method's code has started to run
     is_executing = False
 
     def __init__(
@@ -391,15 +414,7 @@ def load_library() -> ModuleType:
     return jsonrpcserver
 
 
-async def _await_early(request: _Request, outcome: Awaitable[Raw]) -> Raw | SidecarError:
-    request.has_begun = True
-    try:
-        return _encoded(await outcome, request.name)
-    except Exception as exc:  # every exception of a method must become an error response
-        return _as_error(exc, request.name)
-
-
-async def _through_library(request: _Request) -> Raw | SidecarError:
+async def _through_library(request: _Request, begin: Callable[[_Request], None]) -> Raw | SidecarError:
     """Call the method through jsonrpcserver, and return the encoded result or the error."""
     library = load_library()
 
@@ -408,7 +423,7 @@ async def _through_library(request: _Request) -> Raw | SidecarError:
         # jsonrpcserver runs this function in a new task. Record that task, so that cancelling the request
         # raises CancelledError inside the RPC handler. The handler can then decide how to respond.
         request.task = asyncio.current_task()
-        request.has_begun = True
+        begin(request)
         try:
             outcome = request.handler(call, list(args) if args else kwargs)
             result = _encoded(await outcome if inspect.isawaitable(outcome) else outcome, request.name)

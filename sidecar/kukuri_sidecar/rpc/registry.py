@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from types import UnionType
 from typing import Any, get_args, get_origin
 
 import msgspec
@@ -41,6 +42,8 @@ class Method:
         self.params: type[Struct] = after_call[0].annotation if after_call else NoParams
         # The handler's result type: a Struct, or Raw for pre-encoded JSON. Either may be inside Awaitable.
         result: Any = signature.return_annotation
+        if get_origin(result) is UnionType:  # The method answers at once if it can: ``R | Awaitable[R]``.
+            result = get_args(result)[0]
         is_awaitable = get_origin(result) is Awaitable
         self.result = get_args(result)[0] if is_awaitable else result
         self.is_plain = not is_awaitable and not inspect.iscoroutinefunction(handler)

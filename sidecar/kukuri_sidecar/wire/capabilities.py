@@ -34,9 +34,10 @@ class Capability(IntFlag):
     COPIES = 4
     # The peer serves the topic's message history. This flag is advertised separately for each topic.
     HISTORY = 8
+    DELIVERY = 16  # The peer understands the messages of ``wire.delivery``.
 
 
-OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES
+OURS = Capability.ENVELOPES | Capability.CONTROL | Capability.COPIES | Capability.DELIVERY
 KNOWN = OURS | Capability.HISTORY
 
 

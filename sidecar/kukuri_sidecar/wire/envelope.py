@@ -2,7 +2,7 @@
 
     offset  size
          0     4  magic f5 53 47 31; f5 is invalid in UTF-8, so no text or JSON begins like this
-         4     1  flags; bits 0-2 are reserved (see the ``FLAG_*`` constants), and we send 0
+         4     1  flags; see the ``FLAG_*`` constants
          5    32  the author's public key
         37     6  the author's clock, Unix ms
         43     4  session id, chosen at random when the process starts
@@ -28,13 +28,14 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 # The envelope's header and signature add this many bytes. A default-size gossip frame then has room for 3,942
 # bytes of payload.
 OVERHEAD_BYTES = 115
-FLAG_SEALED = 0x01
-FLAG_FRAGMENT = 0x02
-FLAG_FOREIGN_AUTHOR = 0x04
+# Released sidecars accept and ignore these three flags, and reject any other.
+FLAG_SEALED = 0x01  # Reserved.
+FLAG_LOGGED = 0x02  # The author keeps its recent messages for repair, and reports its progress.
+FLAG_LIVE_ONLY = 0x04  # No history is to keep the message.
 
-_MAGIC = b"\xf5SG1"
+MAGIC = b"\xf5SG1"
 _CONTEXT = b"iroh-sidecar/gossip-envelope/1\x00"
-_KNOWN_FLAGS = FLAG_SEALED | FLAG_FRAGMENT | FLAG_FOREIGN_AUTHOR
+_KNOWN_FLAGS = FLAG_SEALED | FLAG_LOGGED | FLAG_LIVE_ONLY
 # Fields: magic, flags, author, timestamp (high 16 bits), timestamp (low 32 bits), session, sequence number.
 _HEADER = struct.Struct(">4sB32sHIII")
 
@@ -51,6 +52,11 @@ class Envelope(NamedTuple):
     signed: bytes
     """The header and payload bytes, which the signature covers."""
     signature: bytes
+
+    @property
+    def session_key(self) -> bytes:
+        """The author's id and the session id, which together name a series of sequence numbers."""
+        return self.author + self.session.to_bytes(4)
 
 
 def seal(
@@ -70,7 +76,7 @@ def seal(
     """
     if flags & ~_KNOWN_FLAGS or ts_ms >> 48 or session >> 32 or seq >> 32:
         raise LocalProtocolError(f"envelope fields out of range: {flags=} {ts_ms=} {session=} {seq=}")
-    header = _HEADER.pack(_MAGIC, flags, secret.endpoint_id, ts_ms >> 32, ts_ms & 0xFFFFFFFF, session, seq)
+    header = _HEADER.pack(MAGIC, flags, secret.endpoint_id, ts_ms >> 32, ts_ms & 0xFFFFFFFF, session, seq)
     signed = header + payload
     return signed + secret.sign(_CONTEXT + topic_id + signed)
 
@@ -81,11 +87,11 @@ def parse_envelope(content: bytes) -> Envelope | None:
     Returns None if ``content`` is not an envelope. Raises DecodeError for unknown flags, which mean a newer
     version. The caller must neither deliver nor forward a message with unknown flags.
     """
-    if len(content) < OVERHEAD_BYTES or not content.startswith(_MAGIC):
+    if len(content) < OVERHEAD_BYTES or not content.startswith(MAGIC):
         return None
     _, flags, author, ts_high, ts_low, session, seq = _HEADER.unpack_from(content)
     if flags & ~_KNOWN_FLAGS:
-        raise DecodeError("envelope", len(_MAGIC), f"unknown flags {flags:#04x}")
+        raise DecodeError("envelope", len(MAGIC), f"unknown flags {flags:#04x}")
     signed = content[:-SIGNATURE_BYTES]
     return Envelope(
         flags=flags,

@@ -25,7 +25,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.node.diagnostics.findings import Found, Reach, Snapshot, best
 from kukuri_sidecar.node.states import TopicState
-from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
+from kukuri_sidecar.proto.delivery.clocks import MAX_AHEAD_MS
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 

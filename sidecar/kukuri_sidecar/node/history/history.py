@@ -14,9 +14,10 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, Mode
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.topics import Joined, JoinRequest, Topics
+from kukuri_sidecar.proto.delivery.clocks import MAX_AGE_MS
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId, TopicId

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 import anyio
 
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topics import Topics
+from kukuri_sidecar.proto.delivery.clocks import MAX_AHEAD_MS
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import HistoryExchange
 from kukuri_sidecar.proto.history.limits import HistoryLimits

@@ -247,6 +247,11 @@ class PeerPool(Service):
         if peer:  # Capabilities alone do not justify creating a record for an unknown peer.
             peer.capabilities = capabilities
 
+    def capabilities(self, endpoint_id: EndpointId) -> Capability:
+        """Return what the peer has advertised, perhaps through a third party."""
+        peer = self._peers.get(endpoint_id)
+        return (peer.capabilities if peer else None) or Capability(0)
+
     def is_sidecar(self, endpoint_id: EndpointId) -> bool:
         """Return whether the peer has advertised capabilities, which plain iroh nodes never do."""
         peer = self._peers.get(endpoint_id)

@@ -4,8 +4,8 @@ The main modules are:
 
 - ``topics.py`` joins and leaves topics.
 - ``join.py`` schedules join attempts until a topic has a neighbour.
-- ``publisher.py`` sends the application's messages.
-- ``deliveries.py`` passes received messages to the application.
+- ``publisher.py`` sends the application's messages, and ``receipts.py`` reports their fate.
+- ``deliveries.py`` passes received messages to the application; ``proto.delivery`` orders and repairs them.
 - ``swarm.py`` drives the gossip state machine.
 - ``gossip_link.py`` sends and receives frames on one connection.
 - ``link_watch.py`` closes unresponsive connections.

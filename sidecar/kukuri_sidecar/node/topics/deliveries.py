@@ -1,176 +1,152 @@
-"""Validates received messages and delivers them to the application.
-
-In signed topics, each author's messages are delivered in the order they were published.
-"""
+"""Passes what the neighbours send to each topic's delivery, according to the topic's mode."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-
 import anyio
 
-from kukuri_sidecar.events import Emit, TopicInvalidEvent, TopicMessageEvent
-from kukuri_sidecar.net.clock import WallMs
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, OpenedEnvelope
-from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
-from kukuri_sidecar.proto.author_order import AuthorOrder
-from kukuri_sidecar.proto.gossip.events import Delivered
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.node.topics.delivery_driver import DeliveryDriver, Surroundings
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.receipts import Receipts
+from kukuri_sidecar.node.topics.topic import JoinedTopic
+from kukuri_sidecar.proto.delivery.intake import Undecided
+from kukuri_sidecar.proto.delivery.log import Logged
+from kukuri_sidecar.wire.delivery import Confirm, DeliveryMessage, Flaw, Verdicts
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
-from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
-from kukuri_sidecar.wire.ids import EndpointId, TopicId
-
-# Messages are numbered per (topic, author, session id). An author picks a random session id at each start.
-_Author = tuple[str, str | None, int | None]
-
-# We emit a ``topic.invalid`` event for the first invalid message and then for every 100th.
-INVALID_EVENT_EVERY = 100
+from kukuri_sidecar.wire.gossip_messages import Gossip
+from kukuri_sidecar.wire.hashes import message_id
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
 class Deliveries:
-    """Validates received messages and emits them as events. Use it on the event loop only.
+    """The deliveries of all joined topics. Use it on the event loop only."""
 
-    ``topics`` is the caller's mapping of joined topics, which the caller keeps up to date.
-    """
-
-    def __init__(
-        self,
-        topics: Mapping[TopicId, JoinedTopic],
-        counters: TopicTotals,
-        envelopes: Envelopes,
-        timer_queue: TimerQueue,
-        emit: Emit,
-        wall_ms: WallMs,
-    ) -> None:
-        self._topics = topics
-        self._counters = counters
-        self._envelopes = envelopes
-        self._timer_queue = timer_queue
-        self._emit = emit
-        self._wall_ms = wall_ms
-        self._order: AuthorOrder[_Author, TopicMessageEvent] = AuthorOrder()
-        # ``accept`` stores the validated message here for the ``deliver`` call that follows.
-        self._opened: OpenedEnvelope | None = None
+    def __init__(self, around: Surroundings, receipts: Receipts) -> None:
+        self.around = around
+        self._receipts = receipts
+        self._drivers: dict[TopicId, DeliveryDriver] = {}
+        self._sweep_at = around.log.due
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return a dict from the name of each resource limit to (current usage, limit)."""
-        return {**self._order.fill(), **self._envelopes.fill()}
+        return {**self.around.log.fill(), **self.around.verdicts.fill()}
 
-    def accept(self, topic_id: TopicId, sender: EndpointId, content: bytes, now: float) -> bool:
-        """Validate a received message; return True if gossip may deliver and forward it."""
-        topic = self._topics.get(topic_id)
-        if topic is None:
+    # --- topics and their neighbours -----------------------------------------------------------------------
+
+    def open(self, topic: JoinedTopic) -> None:
+        """Start delivering a topic, or apply its changed rate per author."""
+        if topic.topic_id not in self._drivers:
+            self._drivers[topic.topic_id] = DeliveryDriver(topic, self.around)
+        self._drivers[topic.topic_id].core.limit_authors(topic.author_per_s)
+
+    def close(self, topic_id: TopicId) -> None:
+        """Stop delivering a topic. Call it while the topic still has its neighbours."""
+        self._drivers.pop(topic_id).close(anyio.current_time())
+
+    def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Start the exchange with a neighbour, or start it again on a new connection."""
+        self._drivers[topic_id].core.neighbor_up(peer, anyio.current_time())
+
+    def neighbor_down(self, topic_id: TopicId, peer: EndpointId) -> None:
+        """Forget a neighbour."""
+        self._drivers[topic_id].core.neighbor_down(peer)
+
+    # --- our own messages ----------------------------------------------------------------------------------
+
+    def published(
+        self, topic_id: TopicId, envelope: Envelope, content: bytes, now: float, *, neighbors_only: bool
+    ) -> None:
+        """Note a signed message that we send."""
+        driver = self._drivers[topic_id]
+        driver.core.published(envelope, content, now, neighbors_only=neighbors_only)
+        self._arm(driver, now)
+
+    def is_held_back(self, topic_id: TopicId, now: float) -> bool:
+        """Return whether we must wait for a neighbour before we publish again."""
+        return self._drivers[topic_id].core.is_held_back(now)
+
+    def is_settled(self) -> bool:
+        """Return whether, in all topics, the neighbours that make progress have all our messages."""
+        now = anyio.current_time()
+        return all(driver.core.is_settled(now) for driver in self._drivers.values())
+
+    # --- what neighbours send ------------------------------------------------------------------------------
+
+    def accept(self, topic_id: TopicId, sender: EndpointId, gossip: Gossip, now: float) -> bool:
+        """Judge a message that gossip brings, and deliver it in its turn; return whether to forward it."""
+        driver = self._drivers.get(topic_id)
+        if driver is None:
             return False
-        opened = self._envelopes.open(topic_id, topic.mode, content, now)
-        if isinstance(opened, OpenedEnvelope):
-            self._opened = opened
-            return True
-        topic.invalid += 1
-        if topic.invalid == 1 or topic.invalid % INVALID_EVENT_EVERY == 0:
-            self._emit(TopicInvalidEvent(topic_id.hex(), topic.invalid, str(opened), sender.hex()))
-        return False
+        message = Logged(gossip.content, now, sender, gossip.round, gossip.round is None, id=gossip.id)
+        verdict = self._take(driver, message, now)
+        if isinstance(verdict, Undecided):
+            return False
+        self.around.verdicts.note(topic_id, gossip.id, verdict)
+        if verdict:
+            driver.reject(sender, verdict)
+        return verdict is None
 
-    def too_large(self, topic_id: TopicId, sender: EndpointId, size: int) -> None:
+    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int, message_id: MessageId | None) -> None:
         """Count and report a message that exceeds the topic's ``max_message_bytes``."""
-        topic = self._topics.get(topic_id)
-        if topic is None:
-            return
-        topic.invalid += 1
-        if not topic.has_reported_size or topic.invalid % INVALID_EVENT_EVERY == 0:
-            topic.has_reported_size = True
-            limit = topic.max_message_bytes
-            self._emit(
-                TopicInvalidEvent(topic_id.hex(), topic.invalid, "too_large", sender.hex(), size, limit)
-            )
+        if driver := self._drivers.get(topic_id):
+            driver.reject(peer, Flaw.TOO_LARGE, size)
+            if message_id:
+                self.around.verdicts.note(topic_id, message_id, Flaw.TOO_LARGE)
 
-    def deliver(self, message: Delivered) -> None:
-        """Deliver a received message to the application."""
-        topic = self._topics.get(message.topic_id)
-        if topic is None:
+    def told(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
+        """Handle a neighbour's message about delivery. Raises DecodeError if it holds a forgery."""
+        driver, now = self._drivers.get(topic_id), anyio.current_time()
+        if driver is None or peer not in driver.topic.join.neighbors:
             return
-        opened, self._opened = self._opened or OpenedEnvelope(message.content), None
-        if (time_ms := opened.author_time_ms) is not None and message.round is not None:
-            if topic.recorder is None:
-                first_ms, last_ms = topic.unrecorded_ms or (time_ms, time_ms)
-                topic.unrecorded_ms = (min(first_ms, time_ms), max(last_ms, time_ms))
-            elif (parsed := parse_envelope(message.content)) and not topic.recorder.record(
-                message.content, parsed
-            ):
-                return  # The history already holds this message, so it is a duplicate.
-        topic.messages_in += 1
-        if topic.latest is not None:
-            topic.latest.append(tracker_message_hash(message.content))
-        self._counters.last_received_ms = topic.last_received_ms = self._wall_ms()
-        event = TopicMessageEvent(
-            topic_id=message.topic_id.hex(),
-            message_id=message.message_id.hex(),
-            payload_b64=opened.payload,
-            delivered_from=message.delivered_from.hex(),
-            scope="neighbors" if message.round is None else "swarm",
-            round=message.round,
-            author=opened.author.hex() if opened.author else None,
-            verified=opened.author is not None,
-            author_session=opened.author_session,
-            author_seq=opened.author_seq,
-            late=False,
-            author_time_ms=time_ms,
-        )
-        # Neighbours-only messages (``round`` is None) travel over one stream, so they need no reordering.
-        if topic.mode is Mode.SIGNED and message.round is not None:
-            self._emit_in_order(event, anyio.current_time())
-        else:
-            self._tell(event)
+        match message:
+            case Confirm(ids):
+                driver.send(peer, self.around.verdicts.answer(topic_id, ids))
+            case Verdicts(verdicts):
+                for name, flaw in verdicts:
+                    self._receipts.judged(peer, topic_id, name, flaw)
+            case _:
+                try:
+                    driver.core.receive(peer, message, now)
+                finally:
+                    self._arm(driver, now)
 
     def deliver_late(self, topic_id: TopicId, sender: EndpointId, envelope: Envelope, content: bytes) -> None:
-        """Deliver a verified message that we fetched from a neighbour's message history.
-
-        The caller detects duplicates by checking our own history. That check misses messages that we
-        delivered before history was enabled, so we skip those here.
-        """
-        if envelope.author == self._envelopes._secret.endpoint_id:
+        """Deliver a verified message that our history has just fetched from a neighbour's."""
+        driver, now, name = self._drivers[topic_id], anyio.current_time(), message_id(content)
+        if envelope.author == self.around.context.secret.endpoint_id:
+            driver.restored(envelope, name)
             return
-        topic = self._topics[topic_id]
-        first_ms, last_ms = topic.unrecorded_ms or (0, -1)
-        if first_ms <= envelope.ts_ms <= last_ms and self._envelopes.may_have_opened(topic_id, envelope):
-            return
-        topic.messages_in += 1
-        self._counters.last_received_ms = topic.last_received_ms = self._wall_ms()
-        event = TopicMessageEvent(
-            topic_id=topic_id.hex(),
-            message_id=message_id(content).hex(),
-            payload_b64=envelope.payload,
-            delivered_from=sender.hex(),
-            scope="swarm",
-            round=None,
-            author=envelope.author.hex(),
-            verified=True,
-            author_session=envelope.session,
-            author_seq=envelope.seq,
-            late=True,
-            author_time_ms=envelope.ts_ms,
+        self.around.verdicts.note(topic_id, name, None)
+        driver.core.intake.take_stored(
+            envelope, Logged(content, now, sender, None, is_from_history=True), now
         )
-        self._tell(event)
-        # Deliver any later messages that were waiting for this sequence number.
-        self._emit_joined(self._order.skip((event.topic_id, event.author, envelope.session), envelope.seq))
+        self._arm(driver, now)
 
-    def _tell(self, message: TopicMessageEvent) -> None:
-        self._counters.delivered += 1
-        self._emit(message)
+    def _take(self, driver: DeliveryDriver, message: Logged, now: float) -> Flaw | Undecided | None:
+        topic = driver.topic
+        try:
+            # Outside mode raw, what only claims to be an envelope is refused, as it may be a forgery.
+            envelope = None if topic.mode is Mode.RAW else parse_envelope(message.content)
+        except DecodeError:
+            return Flaw.MALFORMED
+        if envelope:
+            verdict = driver.core.intake.take(envelope, message, now)
+            self._arm(driver, now)
+            return verdict
+        if topic.mode is Mode.SIGNED and not topic.allow_unsigned:
+            return Flaw.UNSIGNED
+        driver.deliver(None, message)
+        return None
 
-    def _emit_in_order(self, event: TopicMessageEvent, now: float) -> None:
-        """Emit a signed message in its author's sequence order, waiting briefly if there is a gap."""
-        key = (event.topic_id, event.author, event.author_session)
-        self._emit_joined(self._order.take(key, event.author_seq or 0, event, len(event.payload_b64), now))
-        self._book_order()
+    def _arm(self, driver: DeliveryDriver, now: float) -> None:
+        driver.arm(now)
+        if self.around.log.due < self._sweep_at:
+            self._book_sweep()
 
-    def _book_order(self) -> None:
-        def give_up(now: float) -> None:
-            self._emit_joined(self._order.on_deadline(now))
-            self._book_order()
+    def _book_sweep(self) -> None:
+        def sweep(now: float) -> None:
+            self.around.log.on_deadline(now)
+            self._book_sweep()
 
-        self._timer_queue.set("author order", self._order.deadline(), give_up)
-
-    def _emit_joined(self, messages: Iterable[TopicMessageEvent]) -> None:
-        for message in messages:
-            if bytes.fromhex(message.topic_id) in self._topics:  # the topic may have been left meanwhile
-                self._tell(message)
+        self._sweep_at = self.around.log.due
+        self.around.context.timer_queue.set("sweep log", self._sweep_at, sweep)

@@ -17,8 +17,9 @@ from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.held_payloads import HeldPayload, HeldPayloads
-from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receipts import Receipt
 from kukuri_sidecar.node.topics.receive_rate_limit import ReceiveRateLimit
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.send_window import SendWindow
 from kukuri_sidecar.wire.gossip_messages import (
     MIN_MAX_MESSAGE_BYTES,
@@ -33,6 +34,9 @@ MAX_BACKLOG_BYTES = 512 * 1024
 # We buffer up to this many frames from a throttled peer. The peer keeps sending until its flow control credit
 # runs out, and the buffer must hold those frames.
 MAX_EARLY_FRAMES = 16_384
+# A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
+# bans a peer that stays above 1,100 frames.
+RELEASED_PUSH_PER_S = 500.0
 BAD_FRAME_CODE = 1
 # iroh-gossip closes connections with this reason phrase and error code 0.
 CLOSE_GOODBYE = "close from disconnect"
@@ -145,6 +149,8 @@ class GossipLink:
         self.has_said_hello = False  # True once we have sent our capabilities on this connection.
         self.has_heard_hello = False  # True once the peer has sent its capabilities; Rust iroh never does.
         self.takes_copies = False  # True if the peer accepts small payloads in place of IHaves.
+        self.speaks = False  # True if the peer understands the messages of ``wire.delivery``.
+        self.signed_rate = TokenBucket(RELEASED_PUSH_PER_S, RELEASED_PUSH_PER_S)
         self._owner = owner
         self._max_message_bytes = max_message_bytes
         self.intake = intake

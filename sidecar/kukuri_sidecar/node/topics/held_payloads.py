@@ -8,7 +8,7 @@ from itertools import chain
 
 from msgspec import Struct
 
-from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receipts import Receipt
 from kukuri_sidecar.wire.ids import MessageId, TopicId
 
 # If we cannot forward a payload within this time, we drop it. The peer can get it elsewhere or request it.

@@ -2,27 +2,49 @@
 
 from __future__ import annotations
 
+from math import ceil
 from typing import Literal
 
 import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.errors import DuplicateMessage, MessageTooLarge, NoNeighbors, RateLimited
-from kukuri_sidecar.events import Emit, TopicPublishedEvent
+from kukuri_sidecar.events import TopicPublishedEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
-from kukuri_sidecar.node.topics.envelopes import AUTHOR_PER_S, MAX_WAIT_S, OWN_BURST, Envelopes, Mode
-from kukuri_sidecar.node.topics.publish_queue import QueuedMessage, Receipts, signed_at_ms
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.deliveries import Deliveries
+from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode, Series
+from kukuri_sidecar.node.topics.publish_queue import QueuedMessage
+from kukuri_sidecar.node.topics.receipts import Receipts
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
-from kukuri_sidecar.wire.envelope import parse_envelope
+from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
-# Retry delay suggested to the application when all neighbours are congested; it spans a few round trips.
-BEHIND_RETRY_MS = 100
+# Retry delay suggested to the application when neighbours are behind; it spans a few round trips.
+BEHIND_RETRY_S = 0.1
+QUEUE_TTL_S = 30.0
+# A signed message is sent live for at most this long. That is 30 s less than the age at which receivers take
+# it for a recording, to allow for transit time and clock skew.
+MAX_WAIT_S = 90.0
+# Released sidecars take 50 signed messages a second of an author, in bursts of 200. We send bursts of half
+# that, because network delay can make two arrive together.
+RELEASED_PER_S, RELEASED_BURST = 50.0, 100.0
+MAX_SENT_AT_ONCE = 128  # A long queue leaves in portions, so that it does not block the event loop.
+
+
+class Outgoing(Struct, frozen=True):
+    """A message as the application hands it over. ``queue_ttl_s`` is None if it has set no limit."""
+
+    payload: bytes
+    series: Series
+    queue: bool
+    queue_ttl_s: float | None
+    confirm: bool
 
 
 class Published(Struct, frozen=True):
@@ -44,139 +66,204 @@ class Publisher:
 
     def __init__(
         self,
-        config: Config,
+        context: NodeContext,
         swarm: Swarm,
+        deliveries: Deliveries,
         receipts: Receipts,
         counters: TopicTotals,
-        envelopes: Envelopes,
         instants: Instants,
-        emit: Emit,
     ) -> None:
-        self._emit = emit
+        self._context = context
         self._swarm = swarm
+        self._deliveries = deliveries
         self._receipts = receipts
         self._counters = counters
-        self._envelopes = envelopes
+        self._envelopes = Envelopes(context.secret, context.rng, context.wall_ms)
         self._instants = instants
-        self._rate = _publish_rate(config)
-        # All topics share this bucket, because receivers rate-limit the total of an author's signed messages.
-        self._sign_rate = TokenBucket(AUTHOR_PER_S, OWN_BURST)
+        self._rate = _publish_rate(context.config)
+        # Queued messages were counted when they were published, but must not leave faster than new ones.
+        self._queue_rate = _publish_rate(context.config)
+        self._released_rate = TokenBucket(RELEASED_PER_S, RELEASED_BURST)
 
     def configure(self, config: Config) -> None:
-        """Apply a changed publish rate, starting with a full token bucket."""
-        self._rate = _publish_rate(config)
+        """Apply a changed publish rate, starting with full token buckets."""
+        self._rate, self._queue_rate = _publish_rate(config), _publish_rate(config)
 
-    def publish(
-        self,
-        topic: JoinedTopic,
-        payload: bytes,
-        *,
-        neighbors_only: bool,
-        queue: bool,
-        queue_ttl_s: float,
-        confirm: bool,
-    ) -> Published:
+    def publish(self, topic: JoinedTopic, message: Outgoing) -> Published:
         """Send or queue a message. ``Topics.publish`` documents the result and the errors."""
-        now = anyio.current_time()
-        is_signed = topic.mode is Mode.SIGNED
-        self._check_size(topic, payload)
-        if not topic.join.neighbors and not queue:
+        now, payload = anyio.current_time(), message.payload
+        check_size(topic, payload)
+        if not topic.join.neighbors:
+            return self._enqueue(topic, message, now)
+        if topic.queue and (wait_s := self.send_queue(topic, now)):
+            raise _rate_limited("earlier messages are still being sent", wait_s)
+        takers = self._takers(topic, now)
+        if not takers:
+            raise _rate_limited("the neighbours are behind", BEHIND_RETRY_S)
+        if message.confirm:
+            self._receipts.require_room()
+        # Even in an unsigned topic we sign a repeated payload, as its number keeps peers from dropping it.
+        is_signed = topic.mode is Mode.SIGNED or self._is_repeat(
+            topic, name := message_id(payload), payload, now
+        )
+        rates = self._rates(topic, is_signed=is_signed)
+        if is_signed and all(map(self._swarm.is_released, topic.join.neighbors)):
+            rates.append(self._released_rate)
+        _take(rates, now)
+        # All checks come before signing, which uses up a number that receivers would wait for.
+        content, envelope = payload, None
+        if is_signed:
+            content = self._seal(topic, payload, message.series)
+            name, envelope = message_id(content), parse_envelope(content)
+        if message.confirm:
+            self._receipts.open(topic.topic_id, name, envelope.ts_ms if envelope else None)
+        self._broadcast(topic, name, content, envelope, message.series, now)
+        return Published(name, "accepted", takers)
+
+    def send_queue(self, topic: JoinedTopic, now: float) -> float:
+        """Send what was queued while the topic had no neighbour; return when the rest can follow, or 0."""
+        wait_s = 0.0
+        for _ in range(MAX_SENT_AT_ONCE):
+            if not topic.join.neighbors:
+                return 0.0
+            wait_s = self._queue_rate.wait_s(now) if self._takers(topic, now) else BEHIND_RETRY_S
+            if wait_s or not (message := topic.queue.take(now)):
+                break
+            self._queue_rate.take(now)
+            self._send_queued(topic, message, now)
+        if not topic.queue:
+            topic.queued_until.clear()
+            return 0.0
+        wait_s = max(wait_s, 0.005)
+        self.book_queue(topic, now + wait_s)
+        return wait_s
+
+    def book_queue(self, topic: JoinedTopic, at: float) -> None:
+        """Set the timer that sends a topic's queue."""
+
+        def send(now: float) -> None:
+            self.send_queue(topic, now)
+
+        self._context.timer_queue.set(("send queue", topic.topic_id), at, send)
+
+    def _enqueue(self, topic: JoinedTopic, message: Outgoing, now: float) -> Published:
+        if not message.queue:
             raise NoNeighbors(
                 "no neighbour in this topic",
                 state=str(topic.join.state),
                 next_attempt_at_ms=self._instants.date_ms(topic.join.next_attempt, now),
             )
-        takers = [peer for peer in topic.join.neighbors if not self._swarm.is_behind(peer)]
-        if not topic.join.neighbors:
+        content, is_signed = message.payload, topic.mode is Mode.SIGNED
+        size, recorder = len(content) + OVERHEAD_BYTES, topic.recorder
+        if message.queue_ttl_s is not None or message.series is not Series.KEPT:
+            recorder = None
+        if recorder and recorder.can_store(size):
+            topic.queue.require_room_in(recorder.limits, size)
+        else:
+            recorder = None
             topic.queue.require_room()
-        elif not takers:
-            self._counters.limited += 1
-            raise RateLimited("every neighbour is behind", retry_after_ms=BEHIND_RETRY_MS)
-        elif confirm:
-            self._receipts.require_room()
-        if topic.join.neighbors and topic.queue:
-            self.send_queue(topic, now)  # Send the queued messages first, to keep the publishing order.
-        is_repeat = False
         if not is_signed:
-            name = message_id(payload)
-            is_queued = name in topic.queued_until and now < topic.queued_until[name]
-            is_repeat = is_queued or self._swarm.is_duplicate(topic.topic_id, name, now)
-            if is_repeat and (advice := _duplicate_hint(topic, payload)):
-                raise DuplicateMessage(
-                    f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
-                )
-        self._check_rate(is_signed or is_repeat, now)
-        # All checks must come before signing, which uses up a sequence number. If we failed after signing,
-        # receivers would wait for the missing number.
-        content = payload
-        # Even in an unsigned topic, we sign a duplicate payload. Signing adds a sequence number, so peers do
-        # not drop it. If it must wait for a neighbour, ``send_queue`` signs it later with a fresh timestamp.
-        if is_signed or (is_repeat and topic.join.neighbors):
-            content = self._envelopes.seal(topic.topic_id, payload, neighbors_only=neighbors_only)
-            name = message_id(content)
-        if topic.join.neighbors:
-            # ``promised=True`` means that we have already called ``require_room``.
-            if confirm:
-                self._receipts.open(topic.topic_id, name, signed_at_ms(topic.mode, content), promised=True)
-            self._broadcast(topic, name, content, neighbors_only=neighbors_only)
-            return Published(name, "accepted", len(takers))
-        wait_s = min(queue_ttl_s, MAX_WAIT_S) if is_signed else queue_ttl_s
-        topic.queue.add(QueuedMessage(name, content, neighbors_only, now + wait_s))
-        if not neighbors_only:
+            self._is_repeat(topic, message_id(content), content, now)  # ``_send_queued`` signs a repeat.
+        _take(self._rates(topic, is_signed=is_signed), now)
+        expires_at = now + (QUEUE_TTL_S if message.queue_ttl_s is None else message.queue_ttl_s)
+        if is_signed:
+            content, expires_at = (
+                self._seal(topic, content, message.series),
+                min(expires_at, now + MAX_WAIT_S),
+            )
+        name = message_id(content)
+        if recorder and (envelope := parse_envelope(content)):
+            recorder.record(content, envelope)
+            recorder.announce()
+            # Whole minutes let a long queue expire in a few steps.
+            expires_at = 60.0 * ceil(now / 60 + 60 * recorder.limits.hours)
+        topic.queue.add(
+            QueuedMessage(name, content, message.series, expires_at, is_stored=recorder is not None)
+        )
+        if not is_signed and message.series is not Series.NEIGHBORS:
             topic.queued_until = {other: at for other, at in topic.queued_until.items() if now < at}
-            topic.queued_until[name] = max(now + wait_s, topic.queued_until.get(name, now))
+            topic.queued_until[name] = max(expires_at, topic.queued_until.get(name, now))
         return Published(name, "queued", 0)
 
-    def send_queue(self, topic: JoinedTopic, now: float) -> None:
-        """Send the messages that were queued while the topic had no neighbour.
+    def _send_queued(self, topic: JoinedTopic, message: QueuedMessage, now: float) -> None:
+        name, content, envelope = message.message_id, message.content, None
+        if topic.mode is Mode.SIGNED:
+            envelope = parse_envelope(content)
+        elif self._swarm.is_duplicate(topic.topic_id, name, now):
+            if _duplicate_hint(topic, content):
+                self._context.emit(TopicPublishedEvent(topic.topic_id.hex(), name.hex(), "failed", 0))
+                return
+            content = self._seal(topic, content, message.series)
+            name, envelope = message_id(content), parse_envelope(content)
+        signed_ms = envelope.ts_ms if envelope else None
+        self._receipts.open(
+            topic.topic_id, name, signed_ms, queued_as=message.message_id, is_stored=message.is_stored
+        )
+        if message.is_stored and signed_ms and self._context.wall_ms() - signed_ms > 1000 * MAX_WAIT_S:
+            topic.messages_out += 1  # It is too old to go live, so the neighbours fetch it as history.
+        else:
+            self._broadcast(topic, name, content, envelope, message.series, now)
 
-        If the application published the same bytes twice, peers would drop the second copy. So we wrap that
-        copy in a signed envelope, whose sequence number makes it unique. This changes its message id, but the
-        ``topic.published`` event still uses the id that ``publish`` returned.
-        """
-        if not topic.queue:
-            return
-        topic.queued_until.clear()
-        topic.repeat_receipts.clear()
-        for message in topic.queue.take_all(now):
-            name, content, neighbors_only = message.message_id, message.content, message.neighbors_only
-            is_repeat = self._swarm.is_duplicate(topic.topic_id, name, now)
-            if is_repeat and _duplicate_hint(topic, content):
-                self._emit(TopicPublishedEvent(topic.topic_id.hex(), name.hex(), "failed", 0))
-                continue
-            if is_repeat:
-                content = self._envelopes.seal(topic.topic_id, content, neighbors_only=neighbors_only)
-                name = message_id(content)
-            signed_ms = signed_at_ms(topic.mode, content)
-            receipt = self._receipts.open(topic.topic_id, message.message_id, signed_ms, promised=True)
-            if is_repeat:
-                topic.repeat_receipts[name] = receipt
-            self._broadcast(topic, name, content, neighbors_only=neighbors_only)
+    def _takers(self, topic: JoinedTopic, now: float) -> int:
+        """Return the number of neighbours that can take a message now, or 0 if we must wait for one."""
+        if self._deliveries.is_held_back(topic.topic_id, now):
+            return 0
+        return sum(not self._swarm.is_behind(peer) for peer in topic.join.neighbors)
 
-    def _check_size(self, topic: JoinedTopic, payload: bytes) -> None:
-        limit = topic.max_payload_bytes
-        if len(payload) > limit:
-            raise MessageTooLarge(
-                f"payload of {len(payload)} bytes, at most {limit} allowed", limit=limit, size=len(payload)
+    def _is_repeat(self, topic: JoinedTopic, name: MessageId, payload: bytes, now: float) -> bool:
+        """Return whether peers would drop a payload. Raises DuplicateMessage if signing cannot prevent it."""
+        is_queued = name in topic.queued_until and now < topic.queued_until[name]
+        is_repeat = is_queued or self._swarm.is_duplicate(topic.topic_id, name, now)
+        if is_repeat and (advice := _duplicate_hint(topic, payload)):
+            raise DuplicateMessage(
+                f"members drop bytes that they saw in the last 90 s: {advice}", message_id=name.hex()
             )
+        return is_repeat
 
-    def _check_rate(self, is_signed: bool, now: float) -> None:
-        rates = (self._rate, self._sign_rate) if is_signed else (self._rate,)
-        wait_s = max(rate.wait_s(now) for rate in rates)
-        if wait_s:
-            self._counters.limited += 1
-            wait_ms = round(wait_s * 1000) + 1
-            raise RateLimited("too many messages per second", retry_after_ms=wait_ms)
-        for rate in rates:
-            rate.take(now)
+    def _rates(self, topic: JoinedTopic, *, is_signed: bool) -> list[TokenBucket]:
+        return [self._rate, topic.own_rate] if is_signed and topic.own_rate else [self._rate]
+
+    def _seal(self, topic: JoinedTopic, payload: bytes, series: Series) -> bytes:
+        is_logged = topic.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._swarm.announces
+        return self._envelopes.seal(topic.topic_id, payload, series, is_logged=is_logged)
 
     def _broadcast(
-        self, topic: JoinedTopic, name: MessageId, content: bytes, *, neighbors_only: bool
+        self,
+        topic: JoinedTopic,
+        name: MessageId,
+        content: bytes,
+        envelope: Envelope | None,
+        series: Series,
+        now: float,
     ) -> None:
         topic.messages_out += 1
-        if topic.recorder and not neighbors_only and (envelope := parse_envelope(content)):
-            topic.recorder.record(content, envelope)
+        neighbors_only = series is Series.NEIGHBORS
+        if envelope:
+            self._deliveries.published(topic.topic_id, envelope, content, now, neighbors_only=neighbors_only)
+            if topic.recorder and series is Series.KEPT:
+                topic.recorder.record(content, envelope)
         self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
+
+
+def check_size(topic: JoinedTopic, payload: bytes) -> None:
+    """Raise MessageTooLarge unless the payload fits into a message of the topic."""
+    limit = topic.max_payload_bytes
+    if len(payload) > limit:
+        raise MessageTooLarge(
+            f"payload of {len(payload)} bytes, at most {limit} allowed", limit=limit, size=len(payload)
+        )
+
+
+def _take(rates: list[TokenBucket], now: float) -> None:
+    for rate in rates:
+        if rate.wait_s(now):
+            raise _rate_limited("too many messages per second", max(one.wait_s(now) for one in rates))
+    for rate in rates:
+        rate.take(now)
+
+
+def _rate_limited(cause: str, wait_s: float) -> RateLimited:
+    return RateLimited(f"{cause}: retry, or pass if_busy: wait", retry_after_ms=int(wait_s * 1000) + 1)
 
 
 def _duplicate_hint(topic: JoinedTopic, payload: bytes) -> str | None:

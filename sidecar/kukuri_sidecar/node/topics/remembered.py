@@ -56,6 +56,8 @@ class RememberedTopic(Entry, frozen=True):
     rendezvous: RememberedPlan | None = None
     is_paused: bool = False  # A paused topic is not rejoined until the application asks for it.
     history: HistoryLimits | msgspec.UnsetType = msgspec.UNSET
+    allow_unsigned: bool | msgspec.UnsetType = msgspec.UNSET
+    author_per_s: Annotated[int, Meta(ge=1, le=100_000)] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def id(self) -> TopicId:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from itertools import islice
 from math import inf
 
 import anyio
@@ -35,7 +34,7 @@ from kukuri_sidecar.node.topics.held_payloads import HeldCounters, HeldPayload
 from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistoryStreams
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.links import Links
-from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receipts import Receipt
 from kukuri_sidecar.node.topics.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
 from kukuri_sidecar.node.topics.send_turns import SendTurns
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
@@ -65,6 +64,8 @@ from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body, decode_capabilities
+from kukuri_sidecar.wire.delivery import PREFIX, DeliveryMessage, decode_delivery, encode_delivery
+from kukuri_sidecar.wire.envelope import MAGIC
 from kukuri_sidecar.wire.gossip_messages import (
     Disconnect,
     ForwardJoin,
@@ -128,14 +129,14 @@ class Swarm:
         self._owner = owner
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
-        self._announces = config.gossip.announce_capabilities
+        self.announces = config.gossip.announce_capabilities
         self._bandwidth = bandwidth
         self._turns = SendTurns(bandwidth, timer_queue)
         self._links = Links(peers.own_id)
         self.link_of = self._links.get
         self.direct: DirectListener | None = None
         self.history = HistoryStreams(
-            self._links, bandwidth, lambda peer: self._announces and peers.is_sidecar(peer)
+            self._links, bandwidth, lambda peer: self.announces and peers.is_sidecar(peer)
         )
         self._watch = LinkWatch(self._links, timer_queue, self)
         self._dirty: dict[GossipLink, None] = {}
@@ -151,7 +152,7 @@ class Swarm:
         """Apply a changed configuration, also to live connections."""
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
-        self._announces = config.gossip.announce_capabilities
+        self.announces = config.gossip.announce_capabilities
         self._bandwidth.configure(config.bandwidth)
         self._turns.take(anyio.current_time())
         for peer in self._links.peers:
@@ -162,7 +163,42 @@ class Swarm:
     def handle(self, event: GossipInput) -> None:
         """Feed one event to the gossip state machine, or queue it if other events are being processed."""
         self._inbox.append(event)
-        self._pump()
+        self.pump()
+
+    def post(self, event: GossipInput) -> None:
+        """Queue an event for the next ``pump``, which the caller must see to."""
+        self._inbox.append(event)
+
+    def tell(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
+        """Send a connected peer a message about delivery, unless our extensions are turned off."""
+        link, limit = self._links.get(peer), self._max_message_bytes(topic_id)
+        if link and self.announces:
+            for body in encode_delivery(message, limit):
+                self._queue(link, Frame(topic_id, frame(body, limit), is_payload=False, is_last=False))
+            self._flush(anyio.current_time())
+
+    def speaks(self, peer: EndpointId) -> bool:
+        """Return whether a connected peer understands messages about delivery."""
+        link = self._links.get(peer)
+        if link is None or not self.announces:
+            return False
+        return link.speaks if link.has_heard_hello else Capability.DELIVERY in self._peers.capabilities(peer)
+
+    def is_released(self, peer: EndpointId) -> bool:
+        """Return whether the peer is a sidecar from before the delivery contract."""
+        link = self._links.get(peer)
+        return link is not None and link.has_heard_hello and not link.speaks
+
+    def may_answer(self, peer: EndpointId, *, is_urgent: bool) -> bool:
+        """Return whether the connection has room for requested messages; urgent ones overtake live ones."""
+        link = self._links.get(peer)
+        if link is None or link.connection.backlog() > MAX_BACKLOG_BYTES:
+            return False
+        return is_urgent or not (link.held.size or self._bandwidth.up_wait_s(anyio.current_time()))
+
+    def neighbors(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
+        """Return our neighbours in a topic."""
+        return self._core.neighbors(topic_id)
 
     def apply_reputation(self, reputation: Reputation) -> None:
         """Tell gossip which peers to prefer as neighbours and which peers to reject."""
@@ -223,7 +259,7 @@ class Swarm:
     def takes_copies(self, peer: EndpointId) -> bool:
         """Return whether small payloads may be sent to the peer in place of IHave announcements."""
         link = self._links.get(peer)
-        if link is None or not self._announces:
+        if link is None or not self.announces:
             return False
         return link.takes_copies or any(spare.takes_copies for spare in self._links.spares(peer))
 
@@ -286,7 +322,7 @@ class Swarm:
             # case we join later.
             return
         self.counters.frames_in += len(bodies)
-        offers_history = False
+        offers_history, forwarded, signed_before = False, 0, self._owner.signed_messages()
         for body in bodies:
             try:
                 message = self._without_invalid_ids(decode(body))
@@ -299,18 +335,24 @@ class Swarm:
                 continue
             if message is None:
                 continue
-            if isinstance(message, Disconnect):
+            if isinstance(message, Gossip):
+                forwarded += bool(message.round)
+            elif isinstance(message, Disconnect):
                 link.note_goodbye()
             elif isinstance(message, IHave) and not message.items:
-                offers_history |= Capability.HISTORY in self._hear_hello(link, body)
+                if body.startswith(PREFIX):
+                    self._hear_delivery(link.peer, topic_id, body)
+                else:
+                    offers_history |= Capability.HISTORY in self._hear_hello(link, body)
                 continue
             self._inbox.append(Received(link.peer, topic_id, message))
+        self.pump()
         if link.is_too_fast:
-            self._penalize_flood(link, len(bodies))
-        self._pump()
+            excused = max(forwarded, self._owner.signed_messages() - signed_before)
+            self._penalize_flood(link, max(0, len(bodies) - excused))
         # Handle the peer's offer of message history last. We accept offers only from neighbours, and a Join
         # in these frames may have just made the peer a neighbour.
-        if offers_history and self.history.listener and self._announces:
+        if offers_history and self.history.listener and self.announces:
             self.history.listener.offered(link.peer, topic_id)
 
     def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
@@ -319,20 +361,20 @@ class Swarm:
             self.direct.received(link, frames)
             return
         for size, message_id in frames:
-            self._owner.too_large(topic_id, link.peer, size)
+            self._owner.too_large(topic_id, link.peer, size, message_id)
             if message_id is not None:
                 self._inbox.append(PayloadSkipped(link.peer, topic_id, message_id))
-        self._pump()
+        self.pump()
 
     def _penalize_flood(self, link: GossipLink, frames: int) -> None:
-        """Penalize the peer about once a second while it floods us; forwarded payloads do not count."""
+        """Penalize the peer about once a second while it floods us.
+
+        Forwarded payloads and valid signed ones do not count: their sender is only slowed down.
+        """
         now, flood_counter = anyio.current_time(), link.flood_counter
         if now >= flood_counter.since + 2 * FLOOD_CHECK_S:  # The last burst is over, so start a new count.
             flood_counter = link.flood_counter = FloodCounter(now)
-        flood_counter.frames += frames - sum(
-            isinstance(event, Received) and isinstance(event.message, Gossip) and bool(event.message.round)
-            for event in islice(reversed(self._inbox), frames)
-        )
+        flood_counter.frames += frames
         if now >= flood_counter.since + FLOOD_CHECK_S:
             link.flood_counter = FloodCounter(now)
             if flood_counter.frames > FLOOD * self._limits.messages_per_s_per_peer * (
@@ -356,7 +398,7 @@ class Swarm:
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
-        self._pump()
+        self.pump()
 
     def await_turn(self, link: GossipLink) -> None:
         """Queue the link until the upload rate limit lets it send. Queued links take turns."""
@@ -413,7 +455,7 @@ class Swarm:
 
     # --- running the gossip state machine and applying its output --------------------------------------
 
-    def _pump(self) -> None:
+    def pump(self) -> None:
         """Run the gossip state machine on all queued events, apply its output, then send pending frames."""
         if self._is_pumping:
             return
@@ -442,7 +484,7 @@ class Swarm:
 
     def _on_core_deadline(self, _: float) -> None:
         self._armed = inf
-        self._pump()
+        self.pump()
 
     def _perform(self, effect: GossipEffect, now: float) -> None:
         match effect:
@@ -450,7 +492,6 @@ class Swarm:
                 self._send(effect)
             case Delivered():
                 self._peers.reputation.conduct.brought(effect.delivered_from, now)
-                self._owner.delivered(effect)
             case NeighborUp(topic_id, peer):
                 self._say_hello(topic_id, peer)
                 self._owner.neighbor_up(topic_id, peer)
@@ -486,10 +527,19 @@ class Swarm:
         item = Frame(effect.topic_id, data, is_payload, is_last, passed_on, receipts)
         self.counters.frames_out += len(effect.to)
         for peer in effect.to:
-            if link := self._links.get(peer):
-                self._queue(link, item)
-            else:
+            link = self._links.get(peer)
+            if link is None:
                 self._wait_for(peer, item)
+            elif link.speaks or not link.has_heard_hello or self._may_push(link, message):
+                self._queue(link, item)
+
+    def _may_push(self, link: GossipLink, message: GossipMessage) -> bool:
+        """Limit the rate of our own signed messages to a released sidecar."""
+        if not isinstance(message, Gossip) or message.round or not message.content.startswith(MAGIC):
+            return True
+        is_allowed = link.signed_rate.take(anyio.current_time())
+        self.counters.undelivered += not is_allowed
+        return is_allowed
 
     def _queue(self, link: GossipLink, item: Frame) -> None:
         link.queue(
@@ -561,10 +611,19 @@ class Swarm:
     def _say_hello(self, topic_id: TopicId, peer: EndpointId) -> None:
         """Send our capabilities to a new neighbour, in a message that plain iroh nodes ignore."""
         link = self._links.get(peer)
-        if self._announces and link and not link.has_said_hello:
+        if self.announces and link and not link.has_said_hello:
             link.has_said_hello = True
             hello = frame(control_body(OURS), self._max_message_bytes(topic_id))
             self._queue(link, Frame(topic_id, hello, is_payload=False, is_last=False))
+
+    def _hear_delivery(self, peer: EndpointId, topic_id: TopicId, body: bytes) -> None:
+        self.pump()  # The frames before this one may make the peer a neighbour, or be what it asks about.
+        try:
+            if self.announces and (message := decode_delivery(body)) is not None:
+                self._owner.told(peer, topic_id, message)
+        except DecodeError:
+            self.counters.undecodable += 1
+            self._peers.reputation.report(peer, Fault.MALFORMED)
 
     def _hear_hello(self, link: GossipLink, body: bytes) -> Capability:
         """Store and return the peer's capabilities, which arrive as the trailer of an empty IHave message."""
@@ -572,6 +631,7 @@ class Swarm:
         if capabilities is None:
             return Capability(0)
         link.has_heard_hello = True
+        link.speaks = Capability.DELIVERY in capabilities
         link.takes_copies = Capability.COPIES in capabilities
         if link.takes_copies:
             link.connection.acknowledge_late()

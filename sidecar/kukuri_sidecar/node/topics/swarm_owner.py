@@ -7,10 +7,8 @@ from typing import Protocol
 
 from kukuri_sidecar.common_types import NeighborDownReason
 from kukuri_sidecar.errors import SidecarError
-from kukuri_sidecar.node.topics.publish_queue import Receipt
-from kukuri_sidecar.proto.gossip.events import (
-    Delivered,
-)
+from kukuri_sidecar.node.topics.receipts import Receipt
+from kukuri_sidecar.wire.delivery import DeliveryMessage
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
@@ -23,10 +21,13 @@ class SwarmOwner(Protocol):
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Called when the peer stops being our gossip neighbour in the topic."""
 
-    def delivered(self, message: Delivered) -> None:
-        """Handle a received message; called once per message."""
+    def told(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
+        """Handle a sidecar's message about delivery. Raises DecodeError if it holds a forgery."""
 
-    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
+    def signed_messages(self) -> int:
+        """Return how many valid signed messages we have received so far."""
+
+    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int, message_id: MessageId | None) -> None:
         """Handle a message of ``size`` bytes that was discarded because it exceeds the topic's limit."""
 
     def linked(self, peer: EndpointId) -> None:

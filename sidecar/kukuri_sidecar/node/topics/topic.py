@@ -11,8 +11,9 @@ from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
 from kukuri_sidecar.node.topics.join import JoinSupervisor
-from kukuri_sidecar.node.topics.publish_queue import Queue, Receipt
+from kukuri_sidecar.node.topics.publish_queue import Queue
 from kukuri_sidecar.node.topics.recorder import Recorder
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
@@ -53,16 +54,19 @@ class JoinedTopic(Struct, dict=True):
     has_reported_size: bool = False
     # Key: the id of a queued broadcast. Value: its expiry time. Used to detect duplicates in the queue.
     queued_until: dict[MessageId, float] = field(default_factory=dict)
-    # If the application queues the same payload twice, we send the second copy under a new message id so that
-    # peers do not drop it. This dict maps the new id to the copy's delivery receipt.
-    repeat_receipts: dict[MessageId, Receipt] = field(default_factory=dict)
     # Hashes of the latest delivered messages. The rendezvous scheme ``tracker`` publishes these hashes in the
     # DHT. None until the topic uses that scheme.
     latest: deque[bytes] | None = None
     recorder: Recorder | None = None  # None if the topic keeps no history.
-    # The (earliest, latest) timestamps of the signed messages that we delivered while history was disabled,
-    # or None. We use the range to avoid delivering them again when we fetch a neighbour's history.
-    unrecorded_ms: tuple[int, int] | None = None
+    allow_unsigned: bool = False  # If True, a signed topic also delivers unsigned messages.
+    author_per_s: int | None = None  # The application's limit on each author's signed messages.
+    own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
+
+    def limit_authors(self, per_s: int | None) -> None:
+        """Set ``author_per_s``, unless ``per_s`` is None. 0 removes the limit."""
+        if per_s is not None and (per_s or None) != self.author_per_s:
+            self.author_per_s = per_s or None
+            self.own_rate = TokenBucket(per_s, 2.0 * per_s) if per_s else None
 
     @cached_property
     def max_payload_bytes(self) -> int:

@@ -13,7 +13,7 @@ from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import NeighborDownReason
-from kukuri_sidecar.errors import LimitReached, ModeMismatch, SidecarError, UnknownTopic
+from kukuri_sidecar.errors import LimitReached, ModeMismatch, RateLimited, SidecarError, UnknownTopic
 from kukuri_sidecar.events import NeighborDownEvent, NeighborUpEvent, TopicStateEvent
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.config.fields import Config
@@ -26,17 +26,21 @@ from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.deliveries import Deliveries
-from kukuri_sidecar.node.topics.envelopes import Envelopes, Mode
+from kukuri_sidecar.node.topics.delivery_driver import Surroundings
+from kukuri_sidecar.node.topics.envelopes import Mode, Series
 from kukuri_sidecar.node.topics.info import TopicStatus, describe
 from kukuri_sidecar.node.topics.join import MAX_CANDIDATES, JoinSupervisor
-from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, Receipt, Receipts
-from kukuri_sidecar.node.topics.publisher import Published, Publisher
+from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue
+from kukuri_sidecar.node.topics.publisher import Outgoing, Published, Publisher
+from kukuri_sidecar.node.topics.receipts import Receipt, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.node.topics.remembered import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
+from kukuri_sidecar.node.topics.turns import Turn, Turns
+from kukuri_sidecar.node.topics.verdicts import RecentVerdicts
+from kukuri_sidecar.proto.delivery.log import Log
 from kukuri_sidecar.proto.gossip.events import (
-    Delivered,
     JoinTopic,
     NetworkChanged,
     PeersDiscovered,
@@ -45,10 +49,13 @@ from kukuri_sidecar.proto.gossip.events import (
 )
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
+LEAVE_S = 0.2  # And this much before it for leaving the topics.
+SETTLE_POLL_S = 0.02
 # Number of recent message hashes kept per topic. Our DHT membership record has room for this many.
 LATEST_MESSAGES = 5
 # While we have fewer neighbours than this in a topic, we send a Join to every member that we discover.
@@ -69,6 +76,8 @@ class JoinRequest(Struct, frozen=True):
     remember: bool | None = None
     # How to find the topic's members. None leaves this unchanged for a topic that is already joined.
     rendezvous: Plan | None = None
+    allow_unsigned: bool | None = None
+    author_per_s: int | None = None  # 0 removes the limit.
 
 
 class Joined(Struct, frozen=True):
@@ -99,7 +108,6 @@ class Topics(Service):
         """
         own_id, config, timer_queue = peers.own_id, context.config, context.timer_queue
         emit, rng, wall_ms = context.emit, context.rng, context.wall_ms
-        envelopes = Envelopes(context.secret, rng, wall_ms)
         self._own_data = own_data
         self._rendezvous = rendezvous
         self._bootstrap = bootstrap_peers(config)
@@ -115,16 +123,20 @@ class Topics(Service):
         self._paused: dict[TopicId, JoinedTopic] = {}
         self._recorders: dict[TopicId, Recorder] = {}
         self.counters = TopicTotals()
-        self._deliveries = Deliveries(self._topics, self.counters, envelopes, timer_queue, emit, wall_ms)
-        self.deliver_late = self._deliveries.deliver_late
-        core = GossipCore(
-            own_id, rng, content_hash, gossip_config(config), self._deliveries.accept, self._takes_copies
+        core = GossipCore(own_id, rng, content_hash, gossip_config(config), self._accept, self._takes_copies)
+        self.swarm = swarm = Swarm(
+            core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried)
         )
-        self.swarm = Swarm(core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried))
-        self._receipts = Receipts(timer_queue, emit, peers.hellos)
-        self._publisher = Publisher(
-            config, self.swarm, self._receipts, self.counters, envelopes, self._instants, emit
+        self._receipts = Receipts(timer_queue, emit, peers.hellos, swarm)
+        self._around = Surroundings(context, swarm, peers.hellos, self.counters, Log(), RecentVerdicts())
+        self._deliveries = deliveries = Deliveries(self._around, self._receipts)
+        self.deliver_late, self.told, self.too_large = (
+            deliveries.deliver_late,
+            deliveries.told,
+            deliveries.too_large,
         )
+        self._publisher = Publisher(context, swarm, deliveries, self._receipts, self.counters, self._instants)
+        self._turns = Turns(self._publisher, timer_queue)
         peers.serve(self.swarm.user_for, self.swarm.unreachable, self.topics_of)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
@@ -136,9 +148,12 @@ class Topics(Service):
         task_status.started()
 
     async def stop(self, deadline: float) -> None:
-        """Leave all topics, and wait until the neighbours have acknowledged what was sent."""
+        """Let the neighbours fetch what they lack, leave all topics, and wait for the last QUIC ACKs."""
+        with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S - LEAVE_S):
+            while not self._deliveries.is_settled():  # noqa: ASYNC110 - a neighbour also gets stuck by time
+                await anyio.sleep(SETTLE_POLL_S)
         for topic in list(self._topics.values()):
-            self._leave(topic)
+            self._leave(topic, keeps_history=True)
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
             await self.swarm.wait_acknowledged()
         self.is_flushed = self.swarm.backlog_bytes == 0
@@ -164,6 +179,8 @@ class Topics(Service):
             raise ModeMismatch(f"the topic is joined with {topic.max_message_bytes} bytes per message")
         topic.name = topic.name or request.name
         topic.remember = topic.remember if request.remember is None else request.remember
+        _apply(topic, request)
+        self._deliveries.open(topic)
         if created:
             self.counters.joins += 1
             self.swarm.handle(JoinTopic(topic.topic_id, (), topic.max_message_bytes))
@@ -205,7 +222,7 @@ class Topics(Service):
         topic = self._paused.get(topic_id) or self._require(topic_id)
         state = TopicState.LEFT if forget else TopicState.PAUSED
         if topic_id in self._topics:
-            self._leave(topic, state)
+            self._leave(topic, state, keeps_history=not forget)
         elif forget:
             self._emit(TopicStateEvent(topic_id.hex(), state.value, 0, None, None))
         if forget:
@@ -222,23 +239,25 @@ class Topics(Service):
         *,
         neighbors_only: bool,
         queue: bool,
-        queue_ttl_s: float,
+        queue_ttl_s: float | None,
         confirm: bool,
-    ) -> Published:
+        keep: bool = True,
+        wait: bool = False,
+    ) -> Published | Turn:
         """Send ``payload`` to the topic's neighbours, or queue it until the topic has a neighbour.
 
         Raises UnknownTopic, MessageTooLarge (with the exact limit), NoNeighbors (if ``queue`` is False),
-        RateLimited (we publish too fast or all neighbours are congested), LimitReached (too many messages are
+        RateLimited (we publish too fast or the neighbours are behind), LimitReached (too many messages are
         pending) or DuplicateMessage (peers would drop the payload because they have seen it recently).
+        With ``wait``, returns a ``Turn`` to await in place of RateLimited.
         """
-        return self._publisher.publish(
-            self._require(topic_id),
-            payload,
-            neighbors_only=neighbors_only,
-            queue=queue,
-            queue_ttl_s=queue_ttl_s,
-            confirm=confirm,
-        )
+        series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
+        topic, message = self._require(topic_id), Outgoing(payload, series, queue, queue_ttl_s, confirm)
+        try:
+            return self._turns.wait(topic, message) if wait else self._turns.publish(topic, message)
+        except RateLimited:
+            self.counters.limited += 1
+            raise
 
     def list(self, topic_ids: Sequence[TopicId] | None) -> list[TopicStatus]:
         """Describe the joined and paused topics, or those of them that are in ``topic_ids``."""
@@ -263,9 +282,13 @@ class Topics(Service):
             for peer in topic.join.neighbors:
                 recorder.neighbor_up(peer)
 
+    def pace_by(self, has_room: Callable[[str], bool]) -> None:
+        """Hold signed messages back while ``has_room(topic id in hex)`` is false."""
+        self._around.has_room = has_room
+
     def host_has_room(self, topic_id: TopicId) -> bool:
         """Return whether the host keeps up with the topic's messages."""
-        return True
+        return self._around.has_room(topic_id.hex())
 
     def topics_of(self, endpoint_id: EndpointId) -> tuple[TopicId, ...]:
         """Return the topics in which the peer is our neighbour."""
@@ -292,10 +315,12 @@ class Topics(Service):
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return {limit name: (used, maximum)}. Per-topic limits are measured on the fullest topic."""
         candidates = [len(topic.join.candidates) for topic in self._topics.values()]
+        queued = [topic.queue.unstored for topic in self._topics.values()]
         return {
             "topics": (len(self._topics) + len(self._paused), self._config.limits.topics),
             "topic_candidates": (max(candidates, default=0), MAX_CANDIDATES),
-            "queued_messages": (max(self.queued_messages, default=0), MAX_QUEUED_MESSAGES),
+            "queued_messages": (max(queued, default=0), MAX_QUEUED_MESSAGES),
+            **self._turns.fill(),
             **self._receipts.fill(),
             **self._deliveries.fill(),
             **self.swarm.fill(),
@@ -318,6 +343,8 @@ class Topics(Service):
                 rendezvous=None if topic.plan is None else RememberedPlan.of(topic.plan),
                 is_paused=topic.topic_id in self._paused,
                 history=topic.recorder.limits if topic.recorder else UNSET,
+                allow_unsigned=topic.allow_unsigned or UNSET,
+                author_per_s=topic.author_per_s or UNSET,
             )
             for topic in (self._topics | self._paused).values()
             if topic.remember or all_of_them
@@ -333,12 +360,15 @@ class Topics(Service):
             max_message_bytes=remembered.max_message_bytes,
             remember=remember,
             rendezvous=None if remembered.rendezvous is None else remembered.rendezvous.plan,
+            allow_unsigned=remembered.allow_unsigned or None,
+            author_per_s=remembered.author_per_s or None,
         )
         if not remembered.is_paused:
             await self.join(request)
             return
         topic = self._create(request)
         topic.remember, topic.plan = remember, request.rendezvous
+        _apply(topic, request)
         topic.join.add(remembered.member_ids, anyio.current_time())
         self._paused[remembered.id] = self._topics.pop(remembered.id)
 
@@ -351,9 +381,6 @@ class Topics(Service):
 
     def receipts(self, topic_id: TopicId, message_id: MessageId) -> Sequence[Receipt]:
         """Return the ``Receipt`` objects to notify when a peer acknowledges this message."""
-        topic = self._topics.get(topic_id)
-        if topic is not None and message_id in topic.repeat_receipts:
-            return (topic.repeat_receipts[message_id],)
         return self._receipts.of(topic_id, message_id)
 
     def neighbor_up(self, topic_id: TopicId, peer: EndpointId) -> None:
@@ -363,6 +390,7 @@ class Topics(Service):
             return
         now = anyio.current_time()
         topic.join.neighbor_up(peer)
+        self._deliveries.neighbor_up(topic_id, peer)
         if topic.recorder:
             topic.recorder.neighbor_up(peer)
         topic.last_error = None
@@ -372,7 +400,7 @@ class Topics(Service):
         if topic.queue:
             # Send the queued messages in the next event loop iteration. Gossip may be about to add more
             # neighbours, which should get the messages too.
-            self._timer_queue.set(("send queue", topic_id), now, partial(self._publisher.send_queue, topic))
+            self._publisher.book_queue(topic, now)
 
     def neighbor_down(self, topic_id: TopicId, peer: EndpointId, reason: NeighborDownReason) -> None:
         """Report a lost neighbour; if the topic has none left, start rejoining at once."""
@@ -384,24 +412,23 @@ class Topics(Service):
             return
         now = anyio.current_time()
         topic.join.neighbor_down(peer, now)
+        self._deliveries.neighbor_down(topic_id, peer)
         if not topic.join.neighbors:
             topic.join.add(self.swarm.passive_view(topic_id), now)
         self._show(topic, now, reason)
         self._book_attempt(topic)
 
-    def delivered(self, message: Delivered) -> None:
-        """Deliver a received message to the application."""
-        self._deliveries.deliver(message)
-
-    def too_large(self, topic_id: TopicId, peer: EndpointId, size: int) -> None:
-        """Report an oversize message to the application."""
-        self._deliveries.too_large(topic_id, peer, size)
+    def signed_messages(self) -> int:
+        """Return how many valid signed messages we have received so far."""
+        return self._around.log.accepted
 
     def linked(self, peer: EndpointId) -> None:
-        """For each topic that has no neighbour, schedule a Join to this newly connected peer."""
+        """Greet a neighbour again on its new connection, and offer a Join in topics without neighbours."""
         now = anyio.current_time()
         for topic in self._topics.values():
-            if not topic.join.neighbors and topic.join.add([peer], now):
+            if peer in topic.join.neighbors:
+                self._deliveries.neighbor_up(topic.topic_id, peer)
+            elif not topic.join.neighbors and topic.join.add([peer], now):
                 self._book_attempt(topic)
 
     def restart_history(self, peer: EndpointId) -> None:
@@ -483,6 +510,10 @@ class Topics(Service):
             max_message_bytes=request.max_message_bytes or paused.max_message_bytes,
             remember=paused.remember if request.remember is None else request.remember,
             rendezvous=request.rendezvous or paused.plan,
+            allow_unsigned=paused.allow_unsigned
+            if request.allow_unsigned is None
+            else request.allow_unsigned,
+            author_per_s=paused.author_per_s if request.author_per_s is None else request.author_per_s,
         )
         try:
             joined = await self.join(request)
@@ -492,20 +523,21 @@ class Topics(Service):
         topic, now = self._topics[request.topic_id], anyio.current_time()
         topic.messages_in, topic.messages_out = paused.messages_in, paused.messages_out
         topic.invalid, topic.last_received_ms = paused.invalid, paused.last_received_ms
-        topic.unrecorded_ms = paused.unrecorded_ms
         topic.bootstrap = paused.bootstrap | topic.bootstrap
         topic.join.add(paused.join.candidates, now)
         self._supervise(topic, now)
         return replace(joined, created=False, state=topic.join.state)
 
-    def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT) -> None:
+    def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT, *, keeps_history: bool) -> None:
+        self._deliveries.close(topic.topic_id)
+        self._turns.close(topic.topic_id)
         del self._topics[topic.topic_id]
         if self._rendezvous:
             self._rendezvous.withdraw(topic.topic_id)
         self.swarm.handle(QuitTopic(topic.topic_id))
         self._timer_queue.cancel(("attempt", topic.topic_id))
         self._timer_queue.cancel(("send queue", topic.topic_id))
-        topic.queue.fail_all()
+        topic.queue.fail_all(keeps_history=keeps_history)
         topic.join.neighbors.clear()
         self._emit(TopicStateEvent(topic.topic_id.hex(), state.value, 0, None, None))
         candidates = {peer for other in self._topics.values() for peer in other.join.candidates}
@@ -555,6 +587,9 @@ class Topics(Service):
 
     # --- private helper methods ------------------------------------------------------------------------
 
+    def _accept(self, topic_id: TopicId, sender: EndpointId, message: Gossip, now: float) -> bool:
+        return self._deliveries.accept(topic_id, sender, message, now)
+
     def _takes_copies(self, peer: EndpointId) -> bool:
         return self.swarm.takes_copies(peer)
 
@@ -575,3 +610,10 @@ class Topics(Service):
             instants=self._instants,
             now=now,
         )
+
+
+def _apply(topic: JoinedTopic, request: JoinRequest) -> None:
+    """Take over those options of a request that say which messages a topic accepts."""
+    if request.allow_unsigned is not None:
+        topic.allow_unsigned = request.allow_unsigned
+    topic.limit_authors(request.author_per_s)

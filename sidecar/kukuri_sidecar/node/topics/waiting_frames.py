@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from kukuri_sidecar.node.topics.publish_queue import Receipt
+from kukuri_sidecar.node.topics.receipts import Receipt
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # Limit on frames queued for one peer while it is being dialled; iroh-gossip also queues 64 per connection.

@@ -137,6 +137,16 @@ class Withheld(Struct, frozen=True):
     hops: int
 
 
+class Recovered(Struct, frozen=True):
+    """A valid payload came from ``peer`` outside gossip. We stop asking for it, and announce it to ``to``."""
+
+    peer: EndpointId
+    topic_id: TopicId
+    message_id: MessageId
+    content: bytes
+    to: tuple[EndpointId, ...]
+
+
 LocalInput: TypeAlias = (
     JoinTopic
     | QuitTopic
@@ -150,6 +160,7 @@ LocalInput: TypeAlias = (
     | NetworkChanged
     | PayloadSkipped
     | Withheld
+    | Recovered
 )
 GossipInput: TypeAlias = Received | LocalInput
 

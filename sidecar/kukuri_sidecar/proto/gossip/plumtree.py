@@ -100,7 +100,7 @@ class PlumTree:
         payloads: PayloadCache,
         missing_total: Total,
         digest: Callable[[bytes], bytes],
-        accept: Callable[[EndpointId, bytes, float], bool],
+        accept: Callable[[EndpointId, Gossip, float], bool],
         copies: Copies,
         trees: SourceTrees,
         counters: TopicCounters,
@@ -263,7 +263,7 @@ class PlumTree:
         if digest != message_id:
             counters.spoofed += 1
             return
-        if not self._accept(sender, content, now):
+        if not self._accept(sender, message, now):
             # Mark the rejected message as seen, so that it is neither requested again nor forwarded.
             counters.rejected += 1
             self.seen.add(digest, now)
@@ -293,6 +293,18 @@ class PlumTree:
                 self.timing.came_late()
                 self._found(sender, onward, missing, now, out)
         out.append(Delivered(self._topic_id, message_id, content, sender, hops))
+
+    def recovered(self, sender: EndpointId, message: Gossip, to: Peers, now: float) -> None:
+        """Handle a valid payload that came outside gossip: stop asking for it, and announce it to ``to``."""
+        if self._undelivered.due != inf:
+            self._undelivered.brought(sender, now)
+        if message.id not in self.seen:
+            self.seen.add(message.id, now)
+        if (missing := self._missing.get(message.id)) is not None:
+            self._missing.drop(message.id, missing)
+        if to:
+            self._payloads.put(self._cached, message, now)
+            self._announce(to, message.id, message.round or 0, now)
 
     def skipped(self, sender: EndpointId, message_id: MessageId, now: float) -> None:
         """Handle a payload that was too large to read. It still counts as the sender's answer to our Graft.

@@ -27,6 +27,7 @@ from kukuri_sidecar.proto.gossip.events import (
     PeersDiscovered,
     QuitTopic,
     Received,
+    Recovered,
     SetActiveView,
     SetBlocked,
     SetOwnData,
@@ -38,6 +39,7 @@ from kukuri_sidecar.proto.gossip.payload_cache import PayloadCache
 from kukuri_sidecar.proto.gossip.seen_ids import SeenIds
 from kukuri_sidecar.proto.gossip.source_trees import MAX_TREES, SourceTrees
 from kukuri_sidecar.proto.gossip.topic import Accept, Topic
+from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 
@@ -283,6 +285,12 @@ class GossipCore:
                 topic = self._topics.get(event.topic_id)
                 if topic is not None:
                     topic.tree.withheld(event.peer, event.message_id, event.hops, now)
+            case Recovered():
+                topic = self._topics.get(event.topic_id)
+                if topic is not None:
+                    topic.tree.recovered(
+                        event.peer, Gossip(event.message_id, event.content, 1), event.to, now
+                    )
             case PayloadSkipped():
                 topic = self._topics.get(event.topic_id)
                 if topic is not None:
@@ -364,5 +372,5 @@ def _takes_none(peer: EndpointId) -> bool:
     return False
 
 
-def _accept_all(topic_id: TopicId, sender: EndpointId, content: bytes, now: float) -> bool:
+def _accept_all(topic_id: TopicId, sender: EndpointId, message: Gossip, now: float) -> bool:
     return True

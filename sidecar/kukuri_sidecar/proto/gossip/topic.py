@@ -23,8 +23,8 @@ from kukuri_sidecar.proto.gossip.source_trees import SourceTrees
 from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IHave, Prune, max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-Accept = Callable[[TopicId, EndpointId, bytes, float], bool]
-"""Callback ``(topic_id, sender, content, now)`` that decides if a new message is delivered and forwarded."""
+Accept = Callable[[TopicId, EndpointId, Gossip, float], bool]
+"""Callback ``(topic_id, sender, message, now)`` that decides if a new message is delivered and forwarded."""
 
 
 class Topic:
@@ -73,7 +73,7 @@ class Topic:
             payloads=payloads,
             missing_total=missing_total,
             digest=digest,
-            accept=lambda sender, content, now: accept(topic_id, sender, content, now),
+            accept=lambda sender, message, now: accept(topic_id, sender, message, now),
             copies=copies,
             trees=trees,
             counters=self.counters,

@@ -16,7 +16,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.fetch import Fetch
-from kukuri_sidecar.wire.envelope import FLAG_FOREIGN_AUTHOR, Envelope
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, Envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
@@ -109,7 +109,7 @@ class HistoryExchange(Struct):
         fresh = []
         for envelope, content in fetch.check(page, now):
             position = position_of(envelope)
-            if envelope.flags & FLAG_FOREIGN_AUTHOR:
+            if envelope.flags & FLAG_LIVE_ONLY:
                 continue
             if position > self.archive.floor(wall_ms) and self.archive.add(position, content, wall_ms):
                 fresh.append((envelope, content))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta, field
@@ -44,6 +45,8 @@ from kukuri_sidecar.rpc.registry import rpc
 if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.rendezvous.search import Plan
+    from kukuri_sidecar.node.topics.publisher import Published
+    from kukuri_sidecar.node.topics.turns import Turn
     from kukuri_sidecar.wire.ids import TopicId
 
 
@@ -129,6 +132,21 @@ class TopicJoinParams(Params):
             "configured one. A new value replaces the old one as a whole."
         ),
     ] = None
+    allow_unsigned: Annotated[
+        bool | None,
+        Meta(
+            description="true: in mode `signed`, also deliver and forward unsigned messages, with `verified` "
+            "false. null: keep the setting, which is false for a new topic."
+        ),
+    ] = None
+    author_per_s: Annotated[
+        Annotated[int, Meta(ge=0, le=100_000)] | None,
+        Meta(
+            description="Signed messages per second that one author, this node included, may publish in the "
+            "topic; give all members the same value. A faster author is heard at about this rate, with gaps. "
+            "0: only `limits` apply. null: keep the setting, which is 0 for a new topic."
+        ),
+    ] = None
     history: Annotated[
         HistoryParams | None,
         Meta(
@@ -192,23 +210,33 @@ class TopicPublishParams(Params):
         Literal["error", "queue"],
         Meta(
             description="What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. "
-            "`queue`: keep the message in memory until there is one; at most 64 per topic."
+            "`queue`: keep the message until there is one. A topic with `history` stores it there at once, "
+            "unless `queue_ttl_ms` is given. Otherwise at most 64 messages per topic wait, in memory."
         ),
     ] = "error"
-    queue_ttl_ms: Annotated[
-        int,
+    if_busy: Annotated[
+        Literal["error", "wait"],
         Meta(
-            ge=0,
-            le=MAX_TIMEOUT_MS,
-            description="How long a queued message waits at most, in milliseconds. In mode `signed` at most "
-            "90 s, because signatures expire.",
+            description="What to do if messages are published faster than a limit or the neighbours allow. "
+            "`error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep "
+            "their order, and up to 4,096 may wait."
         ),
-    ] = 30_000
+    ] = "error"
+    keep: Annotated[
+        bool,
+        Meta(description="false: the message is live only, like a cursor position, and no history keeps it."),
+    ] = True
+    queue_ttl_ms: Annotated[
+        Annotated[int, Meta(ge=0, le=MAX_TIMEOUT_MS)] | None,
+        Meta(
+            description="How long a queued message waits at most, in milliseconds. In mode `signed` at most "
+            "90 s, because signatures expire. null: as long as the history keeps it, or else 30 s.",
+        ),
+    ] = None
     confirm: Annotated[
         bool,
         Meta(
-            description="true: report by a `topic.published` event whether neighbours have received the "
-            "message."
+            description="true: report by a `topic.published` event whether neighbours have taken the message."
         ),
     ] = False
 
@@ -240,7 +268,7 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     The call returns immediately. The node searches for members in the background and reports progress through
     `topic.state` events.
 
-    If the topic is already joined, the call adds `bootstrap` peers and can change `rendezvous` and `remember`
+    If the topic is already joined, the call adds `bootstrap` peers and can change the other options
     without interrupting the topic. To change `mode` or `max_message_bytes`, leave the topic first.
 
     If you paused the topic with `topic.leave`, the call resumes it with its previous options, except those
@@ -266,6 +294,8 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
             max_message_bytes=params.max_message_bytes,
             remember=params.remember,
             rendezvous=None if params.rendezvous is None else _plan(params.rendezvous, node.context.config),
+            allow_unsigned=params.allow_unsigned,
+            author_per_s=params.author_per_s,
         ),
         None if params.history is None else params.history.limits(),
     )
@@ -292,33 +322,49 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
 
 
 @rpc("topic.publish", errors=(UnknownTopic, MessageTooLarge, NoNeighbors, DuplicateMessage, RateLimited))
-def topic_publish(call: Call, params: TopicPublishParams) -> TopicPublishResult:
+def topic_publish(
+    call: Call, params: TopicPublishParams
+) -> TopicPublishResult | Awaitable[TopicPublishResult]:
     """Send a message to a topic.
 
     The state `accepted` means that the message was passed to at least one neighbour, not that all members
-    received it. Queued messages are kept only in memory. To send to several topics at once, use a JSON-RPC
-    batch.
+    received it. In mode `signed`, every member then gets the message or a `topic.gap` that names it. To send
+    to several topics at once, use a JSON-RPC batch.
 
     Members drop a message as a duplicate if they saw the same bytes in the last 90 s. If you joined the topic
     with mode `raw`, a repeated payload therefore fails with `duplicate_message`. With mode `auto`, the node
     makes the repeat unique by sending it as a signed message, which adds 115 bytes. If that would exceed the
     message size limit, the call also fails with `duplicate_message`.
 
-    The call fails with `rate_limited` if it exceeds `limits.publish_per_s`, or if all neighbours are still
-    busy with earlier messages. Signed messages are also limited to 50 per second across all topics, with
-    bursts of 100, because receivers rate-limit each author. The error's `retry_after_ms` says when to retry.
+    The call fails with `rate_limited` if it exceeds `limits.publish_per_s` or the topic's `author_per_s`, or
+    if the neighbours are still busy with earlier messages. The error's `retry_after_ms` says when to retry.
+    With `if_busy: wait` the call waits instead.
     """
-    published = call.server.node.topics.publish(
-        read_topic_id(params.topic_id, "topic_id"),
+    topics, topic_id = call.server.node.topics, read_topic_id(params.topic_id, "topic_id")
+    neighbors_only, queue = params.scope == "neighbors", params.if_isolated == "queue"
+    ttl_s = None if params.queue_ttl_ms is None else params.queue_ttl_ms / MS_PER_S
+    outcome = topics.publish(
+        topic_id,
         params.payload_b64,
-        neighbors_only=params.scope == "neighbors",
-        queue=params.if_isolated == "queue",
-        queue_ttl_s=params.queue_ttl_ms / MS_PER_S,
+        neighbors_only=neighbors_only,
+        queue=queue,
+        queue_ttl_s=ttl_s,
         confirm=params.confirm,
+        keep=params.keep,
+        wait=params.if_busy == "wait",
     )
-    return TopicPublishResult(
-        message_id=published.message_id.hex(), state=published.state, neighbors=published.neighbors
-    )
+    if outcome.state == "waiting":
+        call.after_answer(outcome.withdraw)  # A cancelled call must not publish its message later.
+        return _in_turn(outcome)
+    return _result(outcome)
+
+
+async def _in_turn(turn: Turn) -> TopicPublishResult:
+    return _result(await turn.result())
+
+
+def _result(published: Published) -> TopicPublishResult:
+    return TopicPublishResult(published.message_id.hex(), published.state, published.neighbors)
 
 
 def _plan(params: RendezvousParams, config: Config) -> Plan:

@@ -1,0 +1,180 @@
+"""Connects one topic's delivery core (``proto.delivery``) to neighbours, timers and the application."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+
+import anyio
+from msgspec import Struct
+
+from kukuri_sidecar.events import TopicGapEvent, TopicInvalidEvent, TopicMessageEvent, TopicRestoredEvent
+from kukuri_sidecar.node.service import NodeContext
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.receipts import PeerClocks
+from kukuri_sidecar.node.topics.recorder import Recorder
+from kukuri_sidecar.node.topics.swarm import Swarm
+from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
+from kukuri_sidecar.node.topics.verdicts import RecentVerdicts
+from kukuri_sidecar.proto.delivery.log import Log, Logged, Session
+from kukuri_sidecar.proto.delivery.state import TopicState
+from kukuri_sidecar.proto.delivery.topic import TopicDelivery
+from kukuri_sidecar.proto.gossip.events import JoinTopic, Recovered
+from kukuri_sidecar.wire.delivery import DeliveryMessage, Flaw
+from kukuri_sidecar.wire.envelope import Envelope
+from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
+from kukuri_sidecar.wire.ids import EndpointId
+
+# We emit a ``topic.invalid`` event for the first invalid message and then for every 100th.
+INVALID_EVENT_EVERY = 100
+SEEK_S = 10.0  # A topic asks an author to become its neighbour at most this often, as gossip limits Joins.
+
+
+class Surroundings(Struct):
+    """What the drivers of all topics share."""
+
+    context: NodeContext
+    swarm: Swarm
+    clocks: PeerClocks
+    counters: TopicTotals
+    log: Log
+    verdicts: RecentVerdicts
+    has_room: Callable[[str], bool] = lambda _topic_id: True
+
+
+class DeliveryDriver:
+    """The ``Driver`` of one topic. Call ``arm`` after each call into ``core``."""
+
+    def __init__(self, topic: JoinedTopic, around: Surroundings) -> None:
+        context = around.context
+        self.topic = topic
+        self.wall_ms = context.wall_ms
+        self.speaks = around.swarm.speaks
+        self.may_answer = around.swarm.may_answer
+        self._around = around
+        self._topic_hex = topic.topic_id.hex()
+        self._armed = inf
+        self._sought_at = -inf
+        is_ordered = topic.mode is Mode.SIGNED
+        self.core = TopicDelivery(
+            TopicState(
+                topic.topic_id,
+                context.secret,
+                context.rng,
+                around.log,
+                self,
+                is_ordered,
+                topic.max_message_bytes,
+            )
+        )
+
+    def arm(self, now: float) -> None:
+        """Set the core's timer."""
+        if (deadline := self.core.deadline(now)) < self._armed:
+            self._armed = deadline
+            self._around.context.timer_queue.set(self, deadline, self._on_deadline)
+
+    def close(self, now: float) -> None:
+        """Stop, because the topic is being left."""
+        self.core.close(now)
+        self._around.context.timer_queue.cancel(self)
+
+    def _on_deadline(self, now: float) -> None:
+        self._armed = inf
+        self.core.on_deadline(now)
+        self.arm(now)
+        self._around.swarm.pump()
+
+    # --- towards the neighbours ----------------------------------------------------------------------------
+
+    def clock_ms(self, peer: EndpointId, *, refresh: bool = False) -> int | None:
+        """Return the time that a connected peer has reported; ``refresh`` asks it again."""
+        if refresh:
+            self._around.clocks.refresh(peer)
+        return self._around.clocks.clock_ms(peer)
+
+    def send(self, peer: EndpointId, message: DeliveryMessage) -> None:
+        """Send a message to a connected peer."""
+        self._around.swarm.tell(peer, self.topic.topic_id, message)
+
+    def seek(self, author: EndpointId) -> None:
+        """Ask an author to become our neighbour."""
+        now = anyio.current_time()
+        if author not in self.topic.join.neighbors and now >= self._sought_at + SEEK_S:
+            self._sought_at = now
+            self._around.swarm.post(JoinTopic(self.topic.topic_id, (author,)))
+
+    def judged(self, message: Logged, flaw: Flaw | None) -> None:
+        """Note the verdict on a message that gossip has not forwarded, and let gossip announce it."""
+        topic, name = self.topic, message_id(message.content)
+        self._around.verdicts.note(topic.topic_id, name, flaw)
+        if flaw:
+            self.reject(message.sender, flaw)
+        elif not message.is_for_neighbors:
+            # Neighbours that deliver in order learn of the message from our report.
+            neighbors = () if message.is_late else self.core.state.neighbors.values()
+            to = tuple(one.peer for one in neighbors if not one.is_ordered and one.peer != message.sender)
+            self._around.swarm.post(Recovered(message.sender, topic.topic_id, name, message.content, to))
+
+    # --- towards the application ---------------------------------------------------------------------------
+
+    @property
+    def store(self) -> Recorder | None:
+        """The topic's history, if it keeps one."""
+        return self.topic.recorder
+
+    def has_room(self) -> bool:
+        """Return whether the application can take another message."""
+        return self._around.has_room(self._topic_hex)
+
+    def deliver(self, envelope: Envelope | None, message: Logged) -> None:
+        """Pass a message to the application; ``envelope`` is None for an unsigned one."""
+        topic, counters = self.topic, self._around.counters
+        topic.messages_in += 1
+        counters.delivered += 1
+        counters.last_received_ms = topic.last_received_ms = self.wall_ms()
+        if topic.latest is not None and not message.is_late:
+            topic.latest.append(tracker_message_hash(message.content))
+        self._around.context.emit(
+            TopicMessageEvent(
+                self._topic_hex,
+                (message.id or message_id(message.content)).hex(),
+                envelope.payload if envelope else message.content,
+                message.sender.hex(),
+                "neighbors" if message.is_for_neighbors else "swarm",
+                None if message.is_late else message.round,
+                envelope.author.hex() if envelope else None,
+                envelope is not None,
+                envelope.session if envelope else None,
+                envelope.seq if envelope else None,
+                message.is_late,
+                envelope.ts_ms if envelope else None,
+            )
+        )
+
+    def restored(self, envelope: Envelope, name: bytes) -> None:
+        """Tell the application that one of its own messages is back in the history."""
+        self._around.context.emit(
+            TopicRestoredEvent(
+                self._topic_hex, name.hex(), envelope.payload, envelope.session, envelope.seq, envelope.ts_ms
+            )
+        )
+
+    def gap(self, session: Session, first: int, last: int) -> None:
+        """Tell the application that these numbers are missing."""
+        author, number = session.author.hex(), int.from_bytes(session.key[-4:])
+        self._around.context.emit(
+            TopicGapEvent(self._topic_hex, author, number, first, last, session.keep, last <= session.top)
+        )
+
+    def reject(self, sender: EndpointId, flaw: Flaw, size: int | None = None) -> None:
+        """Count an invalid message, and report some of them. ``size`` is given for one that is too large."""
+        topic = self.topic
+        topic.invalid += 1
+        is_first = topic.invalid == 1 if size is None else not topic.has_reported_size
+        if is_first or topic.invalid % INVALID_EVENT_EVERY == 0:
+            topic.has_reported_size |= size is not None
+            limit = None if size is None else topic.max_message_bytes
+            self._around.context.emit(
+                TopicInvalidEvent(self._topic_hex, topic.invalid, str(flaw), sender.hex(), size, limit)
+            )

@@ -1,0 +1,82 @@
+"""Passes a session's messages to the application in order, and names the numbers that it skips."""
+
+from __future__ import annotations
+
+from kukuri_sidecar.proto.delivery.log import Logged, Session
+from kukuri_sidecar.proto.delivery.state import TopicState
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
+
+MAX_STEPS = 512  # A backlog is delivered in portions, so that it blocks the event loop for a few ms at most.
+
+
+def advance(topic: TopicState, session: Session, now: float, newest: Envelope | None = None) -> None:
+    """Deliver what is ready. ``newest`` is the message that has just come, which need not be parsed again."""
+    if not session.next:
+        if not session.messages or not (session.first_claimed or 1 in session.messages):
+            topic.wait_for(session)
+            return
+        session.start = session.next = min(session.first_claimed or 1, *session.messages)
+        topic.changed.setdefault(session, session.top)
+    number, store, driver = session.next, topic.driver.store, topic.driver
+    for _ in range(MAX_STEPS):
+        if number > session.top and number > session.top_claimed:
+            break
+        if number not in session.delivered:
+            if message := session.messages.get(number):
+                if not driver.has_room():
+                    break
+                envelope = newest if newest and newest.seq == number else parse_envelope(message.content)
+                if envelope:
+                    hand_over(topic, session, envelope, message, now)
+            elif number <= session.refused:
+                # Signed before we came, and so were all lower numbers: none of them is due.
+                number = min([session.refused, *(one - 1 for one in session.messages if one > number)])
+            elif not (store and store.holds(session.key, number)):
+                break
+        number += 1
+    if number != session.next:
+        session.move(number, now)
+        topic.changed.setdefault(session, session.top)
+    if number <= session.top or number <= session.top_claimed:
+        topic.wait_for(session)
+
+
+def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: Logged, now: float) -> None:
+    """Record a message in the history and deliver it, unless an earlier process has done so."""
+    session.delivered.add(envelope.seq)
+    if envelope.seq <= session.reported:
+        session.reported = 0  # The gap was not real, so it must not hide a later one.
+    store = topic.driver.store if session.keep and not message.is_from_history else None
+    # The history also refuses numbers below an evicted one, which this process may never have delivered.
+    if (
+        store is None
+        or store.record(message.content, envelope)
+        or (not store.holds(session.key, envelope.seq) and topic.is_of_our_time(session, envelope, now))
+    ):
+        topic.driver.deliver(envelope, message)
+    message.id = b""
+
+
+def skip(topic: TopicState, session: Session, end: float, now: float) -> None:
+    """Report the hole at the cursor as a gap, as far as ``end`` (exclusive), and move past it."""
+    first = session.next
+    after = int(min([end, session.top + 1, *(number for number in session.messages if number > first)]))
+    if store := topic.driver.store:
+        after = next((number for number, _ in store.numbered(session.key, first + 1, after)), after)
+    after = min(after, session.delivered.next_above(first))
+    if after - 1 > session.reported:
+        topic.driver.gap(session, max(first, session.reported + 1), after - 1)
+    session.move(after, now)
+    topic.changed.setdefault(session, session.top)
+
+
+def report_claimed_gap(topic: TopicState, session: Session) -> None:
+    """Report the numbers that only a neighbour's word proves to exist.
+
+    The cursor stays where it is, so that a lie cannot suppress real messages.
+    """
+    first = max(session.next or session.first_claimed, session.reported + 1)
+    if first <= session.top_claimed:
+        topic.driver.gap(session, first, session.top_claimed)
+        session.reported = session.top_claimed
+    session.top_claimed = 0

@@ -1,0 +1,98 @@
+"""Tells neighbours how far we are in each session, and holds our publisher back for those that lag."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from math import inf
+
+from kukuri_sidecar.proto.delivery.log import Session
+from kukuri_sidecar.proto.delivery.state import Neighbor, TopicState, View
+from kukuri_sidecar.wire.delivery import Report, Status
+
+REPORT_S = 0.2
+# A publisher may be this far ahead of a neighbour, which is a quarter of what the neighbours can repair.
+WINDOW_BYTES = 4 << 20
+# A throttled peer gets flow control credit once a second, so a healthy one progresses more often than this.
+STUCK_S = 3.0
+MAX_LAG_S = 10.0  # A neighbour that lags by more is not waited for, however steadily it progresses.
+MAX_VIEWS = 1_024
+
+
+def report(topic: TopicState, neighbor: Neighbor, sessions: Iterable[Session], now: float) -> None:
+    """Send a neighbour our progress in those sessions that have messages of its time."""
+    reports = []
+    for session in sessions:
+        first = _first_due(topic, session, neighbor)
+        is_news = first <= session.top and (first or session.is_logged)
+        if session.next and (is_news or session.key in neighbor.views):
+            done = session.next - 1
+            if neighbor.peer == session.upstream and session.size_bytes > WINDOW_BYTES // 4:
+                # Reporting the slowest member behind us lets it hold the publisher back over many hops.
+                done = min([done, *_lagging(topic, session, now, neighbor)])
+                if done < session.next - 1:
+                    topic.changed.setdefault(session, session.top)
+            reports.append(Report(session.key, session.keep, first, session.top, done))
+    topic.driver.send(neighbor.peer, Status(tuple(reports)))
+
+
+def hear(topic: TopicState, neighbor: Neighbor, heard: Report, now: float) -> Session | None:
+    """Note a neighbour's report; return the session if the report may let its cursor move."""
+    view = neighbor.views.pop(heard.session, None) or View()
+    if len(neighbor.views) >= MAX_VIEWS:
+        del neighbor.views[next(iter(neighbor.views))]
+    neighbor.views[heard.session] = view
+    if heard.done > view.done:
+        view.progress_at = now
+    view.top, view.done = heard.top, heard.done
+    session = topic.log.session(topic.topic_id, heard.session)
+    if session.is_own or heard.top < max(session.next, heard.first):
+        return None
+    if not session.top:
+        session.keep = heard.keep
+    if heard.first:
+        session.first_claimed = min(session.first_claimed or heard.first, heard.first)
+    session.top_claimed = max(session.top_claimed, heard.top)
+    return session
+
+
+def publish_limit(topic: TopicState, session: Session, now: float) -> float:
+    """Return the ``total_bytes`` that our own session may reach before a neighbour has to progress."""
+    window = min(WINDOW_BYTES, topic.log.share_bytes // 2)
+    waited_for = list(_lagging(topic, session, now))
+    if waited_for:
+        return session.messages[min(waited_for) + 1].offset + window
+    # If every neighbour is stuck, publishing on would only turn messages into gaps.
+    best = max((_done(topic, session, one) for one in topic.neighbors.values()), default=session.top)
+    oldest = session.messages.get(best + 1)
+    return (oldest.offset if oldest else session.total_bytes) + window
+
+
+def is_settled(topic: TopicState, session: Session, now: float) -> bool:
+    """Return whether every neighbour has all messages of a session, or is stuck."""
+    return next(iter(_lagging(topic, session, now)), None) is None
+
+
+def _first_due(topic: TopicState, session: Session, neighbor: Neighbor) -> int:
+    if first := session.next_at(neighbor.since):
+        return first
+    is_witness = session.start == 1 or session.is_own or topic.since <= neighbor.since
+    return session.start if is_witness else 0
+
+
+def _done(topic: TopicState, session: Session, neighbor: Neighbor) -> int:
+    if not neighbor.is_ordered:
+        return session.top
+    view = neighbor.views.get(session.key)
+    return view.done if view else (_first_due(topic, session, neighbor) or session.start) - 1
+
+
+def _lagging(topic: TopicState, session: Session, now: float, but: Neighbor | None = None) -> Iterable[int]:
+    """Yield ``done`` of each neighbour that lags and is worth waiting for."""
+    for neighbor in topic.neighbors.values():
+        if neighbor is but or session.key.startswith(neighbor.peer):
+            continue
+        done = _done(topic, session, neighbor)
+        if (oldest := session.messages.get(done + 1)) and now < oldest.at + MAX_LAG_S:
+            view = neighbor.views.get(session.key)
+            if now < max(oldest.at, view.progress_at if view else -inf) + STUCK_S:
+                yield done
