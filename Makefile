@@ -259,6 +259,9 @@ sim: setup ## [NODES="100 1000"]: gossip simulations of the production core besi
 	PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_report --nodes $(or $(NODES),100 1000)
 	@PYTHONPATH=sidecar:tests $(PY) -m sim.gossip_plots .cache/gossip.png
 
+sim-delivery: setup ## [SEEDS=1000] [ARGS="--seed 7 -v"]: is the delivery contract kept through stalls, kills, partitions, loss and wrong clocks?
+	PYTHONPATH=sidecar:tests $(PY) -m sim.delivery --seeds $(or $(SEEDS),1000) $(ARGS)
+
 sim-dht: setup ## [NODES="1000 10000 50000"] [ARGS=--bytes]: the DHT core at scale beside the Rust policy's figures
 	PYTHONPATH=sidecar:tests $(PY) -m sim.dht_report $(if $(NODES),--nodes $(NODES)) $(ARGS)
 

@@ -37,6 +37,7 @@ class SimTransport:
     def __init__(self, net, own_id):
         self.endpoint = net.endpoint(own_id, lambda connection: self.accept(connection))
         self.connection_moved, self.note_received = Signal(), Signal()
+        self.endpoint.noted = self.note_received
 
 
 @dataclass(eq=False)

@@ -63,7 +63,14 @@ class SimConnection:
         """Do nothing: simulated connections never migrate."""
 
     def send_note(self, data: bytes) -> None:
-        """Do nothing: the peer ignores notes, as a plain iroh node does."""
+        """Send a datagram. Unless the network passes notes, the peer ignores it as plain iroh nodes do."""
+
+        def arrive() -> None:
+            if not self.twin.is_closed and self.net.is_open(self.owner, self.other):
+                self.other.noted(self.twin, data)
+
+        if self.net.passes_notes and not self.is_closed and self.net.rng.random() >= self.net.loss:
+            self.net._at(anyio.current_time() + LATENCY_S, arrive)
 
     def open_uni(self) -> int:
         return next(self._streams)
@@ -133,6 +140,7 @@ class SimEndpoint:
         self.address = SocketAddr("127.0.0.1", port)
         self.bound = (self.address,)
         self.is_up = True
+        self.noted: Callable[[SimConnection, bytes], None] = lambda connection, data: None
         self.sent = self.received = 0  # bytes
         self.bytes_per_s = inf  # capacity of the link; data beyond it waits in a queue
         self._busy_until = 0.0
@@ -191,7 +199,9 @@ class SimEndpoint:
                 raise DialTimeout("no address of the peer answered in time", tried=tried)
             with anyio.move_on_after(RETRANSMIT_S):
                 await self._added.wait()
-        await anyio.sleep(3 * LATENCY_S)
+            await self.net.awake(self)
+        if not await self.net.handshake(self, target):
+            raise DialTimeout("the peer fell silent during the handshake", tried=tried)
         mine = SimConnection(self.net, self, target, inbound=False)
         theirs = SimConnection(self.net, target, self, inbound=True)
         mine.twin, theirs.twin = theirs, mine
@@ -215,6 +225,7 @@ class SimNet:
         self.sides: dict[EndpointId, int] = {}  # endpoints on different sides of a partition are cut off
         self.apart: set[frozenset[EndpointId]] = set()  # pairs that can never reach each other
         self.loss = 0.0  # of datagrams; streams are repaired, so their data arrives later
+        self.passes_notes = False  # True: nodes exchange hellos, and so learn each other's clocks
         self.rng = Random(0)
         self._arrivals: dict[SimConnection, float] = {}
         self._tasks: TaskGroup
@@ -229,6 +240,14 @@ class SimNet:
         same_side = self.sides.get(a.endpoint_id, 0) == self.sides.get(b.endpoint_id, 0)
         is_apart = frozenset((a.endpoint_id, b.endpoint_id)) in self.apart
         return a.is_up and b.is_up and same_side and not is_apart
+
+    async def awake(self, endpoint: SimEndpoint) -> None:
+        """Wait while the endpoint's process is stopped, which never happens in this network."""
+
+    async def handshake(self, a: SimEndpoint, b: SimEndpoint) -> bool:
+        """Take the time of a handshake; return whether it succeeded."""
+        await anyio.sleep(3 * LATENCY_S)
+        return True
 
     def later(self, connection: SimConnection, action: Callable[[], None], after_s: float = 0.0) -> None:
         """Run the action one latency after ``after_s``, in order; drop it if the path is cut by then."""
