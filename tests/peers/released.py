@@ -1,7 +1,8 @@
-"""The released sidecar: unpacked from git history into .cache, with the dependencies of its own lock file.
+"""The released sidecars: unpacked from git history into .cache, each with the dependencies of its lock file.
 
-    async with released.node() as old: ...
-    PYTHONPATH=tests python -m peers.released [--frozen]    # only builds it, and prints its command
+    async with released.node() as old: ...                # the first release
+    async with released.node(commit=released.SECOND) as old: ...
+    PYTHONPATH=tests python -m peers.released [--frozen]    # only builds them, and prints their commands
 
 The first use needs the package index and about a minute.
 """
@@ -15,49 +16,60 @@ import tempfile
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 import anyio
 
 from peers.sidecar import ROOT, Sidecar, sidecar
 
-COMMIT = "6784e806202d5dd99a9022a64a858746fb332133"
-FOLDER = ROOT / ".cache" / "released" / COMMIT[:7]
+FIRST = "6784e806202d5dd99a9022a64a858746fb332133"
+SECOND = "3a91b9f036efc73f2090e1d5c77d66504788be00"  # the first with history and direct messages
+COMMITS = (FIRST, SECOND)
+CACHE = ROOT / ".cache" / "released"
+FOLDER = CACHE / FIRST[:7]
 
 
 @cache
-def command(frozen: bool = False) -> tuple[str, ...]:
-    """Return the command that starts it; its own Makefile builds what is missing."""
-    FOLDER.parent.mkdir(parents=True, exist_ok=True)
-    with open(FOLDER.parent / "lock", "w") as lock:
+def command(frozen: bool = False, commit: str = FIRST) -> tuple[str, ...]:
+    """Return the command that starts a release; its own Makefile builds what is missing."""
+    folder = CACHE / commit[:7]
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(CACHE / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # several test workers may ask at once
-        if not FOLDER.exists():
-            _unpack()
-        make = ["make", "--silent", "binary" if frozen else "setup"]
-        subprocess.run(make, cwd=FOLDER, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
+        if not folder.exists():
+            _unpack(commit, folder)
+        shares_venv = (folder / "requirements.lock").read_bytes() == (ROOT / "requirements.lock").read_bytes()
+        if frozen or not shares_venv:
+            make = ["make", "--silent", "binary" if frozen else "setup"]
+            subprocess.run(make, cwd=folder, env=os.environ | {"MAKEFLAGS": ""}, stdout=2, check=True)
     if frozen:
-        return (str(FOLDER / "dist" / "kukuri-sidecar" / "kukuri-sidecar"),)
-    return ("env", f"PYTHONPATH={FOLDER}/sidecar", f"{FOLDER}/.venv/bin/python", "-m", "kukuri_sidecar")
+        return (str(folder / "dist" / "kukuri-sidecar" / "kukuri-sidecar"),)
+    python = sys.executable if shares_venv else f"{folder}/.venv/bin/python"
+    return ("env", f"PYTHONPATH={folder}/sidecar", python, "-m", "kukuri_sidecar")
 
 
 @asynccontextmanager
-async def node(*, frozen: bool = False, prefix: Sequence[str] = (), **options: Any) -> AsyncIterator[Sidecar]:
-    """Start it as ``peers.sidecar.node`` starts ours."""
-    line = await anyio.to_thread.run_sync(command, frozen)
+async def node(
+    *, commit: str = FIRST, frozen: bool = False, prefix: Sequence[str] = (), **options: Any
+) -> AsyncIterator[Sidecar]:
+    """Start a release as ``peers.sidecar.node`` starts ours."""
+    line = await anyio.to_thread.run_sync(command, frozen, commit)
     async with sidecar(line=line, prefix=prefix) as host:
         host.is_ours = False
         await host.initialize(**options)
         yield host
 
 
-def _unpack() -> None:
-    archive = subprocess.run(["git", "archive", COMMIT], cwd=ROOT, stdout=subprocess.PIPE)
+def _unpack(commit: str, folder: Path) -> None:
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE)
     if archive.returncode:
-        raise FileNotFoundError(f"commit {COMMIT} is not in this clone: run git fetch --unshallow")
-    scratch = tempfile.mkdtemp(dir=FOLDER.parent)
+        raise FileNotFoundError(f"commit {commit} is not in this clone: run git fetch --unshallow")
+    scratch = tempfile.mkdtemp(dir=CACHE)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=scratch, check=True)
-    os.rename(scratch, FOLDER)
+    os.rename(scratch, folder)
 
 
 if __name__ == "__main__":
-    print(shlex.join(command("--frozen" in sys.argv)))
+    for one in COMMITS:
+        print(shlex.join(command("--frozen" in sys.argv, one)))
