@@ -411,7 +411,7 @@ class TopicMessageEvent(Event, tag="topic.message"):
         Meta(
             description="true: the message is not live, and may be out of order. It comes from a neighbour's "
             "history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived "
-            "after a later one of its session was delivered."
+            "after its place in the order had passed."
         ),
     ]
     author_time_ms: Annotated[

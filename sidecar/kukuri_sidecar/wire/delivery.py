@@ -19,11 +19,12 @@ MAX_NUMBERS = 128  # Verifying this many messages blocks the event loop for abou
 MAX_RANGES = 32  # A request with this many ranges still fits into the smallest frame.
 MAX_ITEMS = 128  # Limit on the reports, ids or verdicts in one message.
 NONCE_BYTES = 16
+LAST_NUMBER = 0xFFFFFFFF
 
 _HEAD_BYTES = len(PREFIX) + 1
 _CLOCK_CONTEXT = b"kukuri-sidecar/clock-proof/1\x00"
 _HELLO = struct.Struct(">??IQ")
-_REPORT = struct.Struct(">36s?III")
+_REPORT = struct.Struct(">36s?IIII")
 _RANGE = struct.Struct(">II")
 _ANSWERED = struct.Struct(">36sII")
 _VERDICT = struct.Struct(">32sB")
@@ -61,7 +62,7 @@ class Report(NamedTuple):
     """The sender's progress in one author's session.
 
     ``first`` is the first number that is due to the receiver, or 0 if the sender cannot tell. ``top`` is the
-    highest number that the sender has verified, and it needs no number up to ``done`` any more.
+    highest number that the sender knows of, for ``idle_ms`` now. It needs no number up to ``done`` any more.
     """
 
     session: bytes
@@ -69,6 +70,7 @@ class Report(NamedTuple):
     first: int
     top: int
     done: int
+    idle_ms: int
 
 
 class Status(NamedTuple):

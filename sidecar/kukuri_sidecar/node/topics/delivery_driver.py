@@ -24,6 +24,7 @@ from kukuri_sidecar.wire.delivery import DeliveryMessage, Flaw
 from kukuri_sidecar.wire.envelope import Envelope
 from kukuri_sidecar.wire.hashes import message_id, tracker_message_hash
 from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 
 # We emit a ``topic.invalid`` event for the first invalid message and then for every 100th.
 INVALID_EVENT_EVERY = 100
@@ -100,7 +101,11 @@ class DeliveryDriver:
     def seek(self, author: EndpointId) -> None:
         """Ask an author to become our neighbour."""
         now = anyio.current_time()
-        if author not in self.topic.join.neighbors and now >= self._sought_at + SEEK_S:
+        if (
+            author not in self.topic.join.neighbors
+            and now >= self._sought_at + SEEK_S
+            and is_valid_endpoint_id(author)
+        ):
             self._sought_at = now
             self._around.swarm.post(JoinTopic(self.topic.topic_id, (author,)))
 

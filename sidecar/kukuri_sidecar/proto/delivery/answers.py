@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kukuri_sidecar.proto.delivery.log import Session
 from kukuri_sidecar.proto.delivery.state import Neighbor, TopicState
-from kukuri_sidecar.wire.delivery import Answered, Page, Request
+from kukuri_sidecar.wire.delivery import LAST_NUMBER, Answered, Page, Request
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 
 MAX_OPEN_REQUESTS = 8
@@ -13,7 +13,6 @@ ANSWER_BYTES = 64 << 10  # An answer ends with the message that reaches this siz
 LEAST_COST_BYTES = 16 << 10
 # Live messages go first for this long, as they may be the requested ones.
 YIELD_S = 1.0
-LAST_NUMBER = 0xFFFFFFFF
 
 
 def serve(topic: TopicState, neighbor: Neighbor, now: float) -> None:
@@ -59,7 +58,9 @@ def _content(topic: TopicState, session: Session, number: int) -> bytes:
 
 def _oldest(topic: TopicState, session: Session, first: int) -> int:
     """Return the lowest number from ``first`` on that we have or may still get."""
-    oldest = min([max(first, session.next), *(number for number in session.messages if number > first)])
+    oldest = min(
+        [max(first, session.needed_from), *(number for number in session.messages if number > first)]
+    )
     if store := topic.driver.store:
         return next((number for number, _ in store.numbered(session.key, first, oldest)), oldest)
     return oldest

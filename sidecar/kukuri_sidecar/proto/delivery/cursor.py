@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kukuri_sidecar.proto.delivery.clocks import MAX_AHEAD_MS
 from kukuri_sidecar.proto.delivery.log import Logged, Session
 from kukuri_sidecar.proto.delivery.state import TopicState
 from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
@@ -45,7 +46,10 @@ def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: 
     """Record a message in the history and deliver it, unless an earlier process has done so."""
     session.delivered.add(envelope.seq)
     if envelope.seq <= session.reported:
-        session.reported = 0  # The gap was not real, so it must not hide a later one.
+        if topic.age_ms(session, envelope) >= 1000 * (now - session.reported_at) - MAX_AHEAD_MS:
+            message.is_late = True
+        else:
+            session.reported = 0  # The message is newer than its gap, so the gap was a lie.
     store = topic.driver.store if session.keep and not message.is_from_history else None
     # The history also refuses numbers below an evicted one, which this process may never have delivered.
     if (
@@ -70,7 +74,7 @@ def skip(topic: TopicState, session: Session, end: float, now: float) -> None:
     topic.changed.setdefault(session, session.top)
 
 
-def report_claimed_gap(topic: TopicState, session: Session) -> None:
+def report_claimed_gap(topic: TopicState, session: Session, now: float) -> None:
     """Report the numbers that only a neighbour's word proves to exist.
 
     The cursor stays where it is, so that a lie cannot suppress real messages.
@@ -78,5 +82,13 @@ def report_claimed_gap(topic: TopicState, session: Session) -> None:
     first = max(session.next or session.first_claimed, session.reported + 1)
     if first <= session.top_claimed:
         topic.driver.gap(session, first, session.top_claimed)
-        session.reported = session.top_claimed
+        session.reported, session.reported_at = session.top_claimed, now
+        pass_on(topic, session, session.top_claimed, now)
     session.top_claimed = 0
+
+
+def pass_on(topic: TopicState, session: Session, top: int, at: float) -> None:
+    """Tell our neighbours of messages up to ``top``, the last of which a neighbour learnt of ``at``."""
+    if top > max(session.top, session.hearsay):
+        session.hearsay, session.hearsay_at = top, at
+        topic.changed.setdefault(session, session.top)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 from math import inf
 
 from msgspec import Struct, field
@@ -63,6 +63,10 @@ class Session(Struct, eq=False):
     first_claimed: int = 0  # The lowest number that a neighbour says is due to us.
     top_claimed: int = 0  # The highest number that a neighbour says exists.
     reported: int = 0  # The end of the latest gap that we reported on a neighbour's word.
+    reported_at: float = -inf
+    # A number above ``top`` that we will not fetch, but pass on for members who came before us or lack it too.
+    hearsay: int = 0
+    hearsay_at: float = -inf
     left_at: int = 0  # The ``top`` at which we last left the topic.
     has_lost: bool = False  # Whether the memory limit has evicted a message before its delivery.
     is_throttled: bool = False  # While the author exceeds its rate, only repair supplies its messages.
@@ -74,6 +78,11 @@ class Session(Struct, eq=False):
     def author(self) -> EndpointId:
         """The author's endpoint id."""
         return EndpointId(self.key[:ID_BYTES])
+
+    @property
+    def needed_from(self) -> int:
+        """The lowest number that we may still get."""
+        return self.hearsay + 1 if self.hearsay and not 0 < self.next <= self.top else self.next
 
     def move(self, number: int, now: float) -> None:
         """Set ``next``, and remember roughly when it had its previous value."""
@@ -135,8 +144,9 @@ class Log:
         return session
 
     def of_topic(self, topic_id: TopicId) -> Iterator[Session]:
-        """Yield a topic's sessions that have an accepted message."""
-        return (session for session in self._proven.values() if session.topic_id == topic_id)
+        """Yield a topic's sessions, those with the most recent messages first."""
+        sessions = chain(reversed(self._proven.values()), reversed(self._unproven.values()))
+        return (session for session in sessions if session.topic_id == topic_id)
 
     def touch(self, session: Session, now: float) -> None:
         """Note that a message of the session was accepted."""
@@ -162,7 +172,7 @@ class Log:
         session.size_bytes += size
         self.size_bytes += size
         if number > session.top:
-            session.top = number
+            session.top, session.hearsay = number, 0
         if self.size_bytes > MAX_LOG_BYTES:
             self._evict()
 

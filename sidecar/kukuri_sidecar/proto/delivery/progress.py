@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import inf
 
+from kukuri_sidecar.proto.delivery.cursor import advance, pass_on
 from kukuri_sidecar.proto.delivery.log import Session
 from kukuri_sidecar.proto.delivery.state import Neighbor, TopicState, View
-from kukuri_sidecar.wire.delivery import Report, Status
+from kukuri_sidecar.wire.delivery import LAST_NUMBER, Report, Status
 
 REPORT_S = 0.2
 # A publisher may be this far ahead of a neighbour, which is a quarter of what the neighbours can repair.
@@ -19,40 +20,55 @@ MAX_VIEWS = 1_024
 
 
 def report(topic: TopicState, neighbor: Neighbor, sessions: Iterable[Session], now: float) -> None:
-    """Send a neighbour our progress in those sessions that have messages of its time."""
+    """Send a neighbour our progress in these sessions."""
     reports = []
     for session in sessions:
-        first = _first_due(topic, session, neighbor)
-        is_news = first <= session.top and (first or session.is_logged)
-        if session.next and (is_news or session.key in neighbor.views):
-            done = session.next - 1
-            if neighbor.peer == session.upstream and session.size_bytes > WINDOW_BYTES // 4:
-                # Reporting the slowest member behind us lets it hold the publisher back over many hops.
-                done = min([done, *_lagging(topic, session, now, neighbor)])
-                if done < session.next - 1:
-                    topic.changed.setdefault(session, session.top)
-            reports.append(Report(session.key, session.keep, first, session.top, done))
+        top, top_at = (
+            (session.hearsay, session.hearsay_at) if session.hearsay else (session.top, session.heard_at)
+        )
+        first = top + 1 if top_at < neighbor.since else _first_due(topic, session, neighbor)
+        # Where nobody can tell what is due, an author without a log is followed from its next message on.
+        is_useful = first or session.is_logged or session.hearsay or session.key in neighbor.views
+        if not session.needed_from or not is_useful:
+            continue
+        done = session.needed_from - 1
+        if neighbor.peer == session.upstream and session.size_bytes > WINDOW_BYTES // 4:
+            # Reporting the slowest member behind us lets it hold the publisher back over many hops.
+            done = min([done, *_lagging(topic, session, now, neighbor)])
+            if done < session.next - 1:
+                topic.changed.setdefault(session, session.top)
+        idle_ms = int(min(1000 * (now - top_at), LAST_NUMBER))
+        reports.append(Report(session.key, session.keep, min(first, LAST_NUMBER), top, done, idle_ms))
     topic.driver.send(neighbor.peer, Status(tuple(reports)))
 
 
-def hear(topic: TopicState, neighbor: Neighbor, heard: Report, now: float) -> Session | None:
-    """Note a neighbour's report; return the session if the report may let its cursor move."""
+def hear(topic: TopicState, neighbor: Neighbor, heard: Report, now: float) -> None:
+    """Note a neighbour's report, and deliver or wait for what it makes due."""
     view = neighbor.views.pop(heard.session, None) or View()
     if len(neighbor.views) >= MAX_VIEWS:
         del neighbor.views[next(iter(neighbor.views))]
     neighbor.views[heard.session] = view
     if heard.done > view.done:
         view.progress_at = now
-    view.top, view.done = heard.top, heard.done
+    is_retracted, view.top, view.done = heard.top < view.top, heard.top, heard.done
     session = topic.log.session(topic.topic_id, heard.session)
-    if session.is_own or heard.top < max(session.next, heard.first):
-        return None
+    if session.is_own:
+        return
+    if is_retracted:
+        view.gone_below = 0
+        views = (one.views.get(session.key) for one in topic.neighbors.values())
+        session.top_claimed = max(one.top for one in views if one)
     if not session.top:
         session.keep = heard.keep
     if heard.first:
         session.first_claimed = min(session.first_claimed or heard.first, heard.first)
-    session.top_claimed = max(session.top_claimed, heard.top)
-    return session
+    if heard.top >= (session.next or session.first_claimed):
+        session.top_claimed = max(session.top_claimed, heard.top)
+    elif not session.next:
+        # These messages are not due to us, but may be to an older member that reaches them only through us.
+        pass_on(topic, session, heard.top, now - heard.idle_ms / 1000)
+    if session.top_claimed or (session.messages and not session.next):
+        advance(topic, session, now)
 
 
 def publish_limit(topic: TopicState, session: Session, now: float) -> float:
@@ -75,8 +91,8 @@ def is_settled(topic: TopicState, session: Session, now: float) -> bool:
 def _first_due(topic: TopicState, session: Session, neighbor: Neighbor) -> int:
     if first := session.next_at(neighbor.since):
         return first
-    is_witness = session.start == 1 or session.is_own or topic.since <= neighbor.since
-    return session.start if is_witness else 0
+    start = session.start or session.first_claimed
+    return start if start == 1 or session.is_own or topic.since <= neighbor.since else 0
 
 
 def _done(topic: TopicState, session: Session, neighbor: Neighbor) -> int:

@@ -31,7 +31,7 @@ def look_after(topic: TopicState, session: Session, wait: Wait, now: float) -> N
         first = _first_missing(session)
         if first > session.top and first > session.top_claimed:
             if not session.next and session.top_claimed:
-                _give_up_claims(topic, session)
+                _give_up_claims(topic, session, now)
             session.has_lost = session.is_throttled = False
             del topic.waiting[session]
             return
@@ -43,14 +43,14 @@ def look_after(topic: TopicState, session: Session, wait: Wait, now: float) -> N
         if first < end and first <= session.top:
             skip(topic, session, end, now)
         elif end > max(session.top, session.top_claimed):
-            _give_up_claims(topic, session)
+            _give_up_claims(topic, session, now)
         else:
             break
         has_skipped = True
     stalled_s = topic.running_s - wait.stalled_at
     if stalled_s >= GRACE_S or (first < session.top and topic.running_s - wait.goal_at >= GRACE_S):
         _request(topic, session)
-    if stalled_s >= PATIENCE_S and session.is_logged:
+    if stalled_s >= PATIENCE_S and _may_seek(topic, session):
         topic.driver.seek(session.author)
 
 
@@ -66,6 +66,11 @@ def answered(topic: TopicState, neighbor: Neighbor, answer: Answered, now: float
     view.retry_at = topic.running_s + (0.0 if is_gone or asked.has_helped else RETRY_S)
     if session in topic.waiting and topic.driver.has_room() and not _is_over_rate(topic, session, now):
         _request(topic, session)
+
+
+def _may_seek(topic: TopicState, session: Session) -> bool:
+    """Return whether the author might supply the messages, if it became our neighbour."""
+    return (session.is_logged or not session.top) and session.author not in topic.neighbors
 
 
 def _first_missing(session: Session) -> int:
@@ -85,7 +90,7 @@ def _guess_start(topic: TopicState, session: Session, wait: Wait) -> bool:
         session.first_claimed = wait.hole = first
         wait.goal = session.top
         return True
-    if waited_s >= PATIENCE_S and session.is_logged:
+    if waited_s >= PATIENCE_S and _may_seek(topic, session):
         topic.driver.seek(session.author)
     return False
 
@@ -123,13 +128,13 @@ def _lost_below(topic: TopicState, session: Session, wait: Wait, first: int) -> 
         limit_s = GIVE_UP_S
     if stalled_s >= limit_s:
         return inf
-    if should_have or stalled_s < (UNAIDED_S if may_help else GONE_S):
+    if should_have or stalled_s < (UNAIDED_S if may_help or _may_seek(topic, session) else GONE_S):
         return first
     return min((view.gone_below for view in views if view.gone_below > first), default=first)
 
 
-def _give_up_claims(topic: TopicState, session: Session) -> None:
-    report_claimed_gap(topic, session)
+def _give_up_claims(topic: TopicState, session: Session, now: float) -> None:
+    report_claimed_gap(topic, session, now)
     for _, view in _views(topic, session, session.top + 1):
         view.top = session.top
 

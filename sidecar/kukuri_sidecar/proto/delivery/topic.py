@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from math import inf
 
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.delivery import answers, progress, repair
 from kukuri_sidecar.proto.delivery.clocks import Clocks
-from kukuri_sidecar.proto.delivery.cursor import advance
 from kukuri_sidecar.proto.delivery.intake import Intake
 from kukuri_sidecar.proto.delivery.log import Logged, Session
 from kukuri_sidecar.proto.delivery.state import TICK_S, Neighbor, TopicState
@@ -81,8 +81,7 @@ class TopicDelivery:
                 self._on_hello(neighbor, message, now)
             case Status(reports) if topic.is_ordered:
                 for report in reports:
-                    if session := progress.hear(topic, neighbor, report, now):
-                        advance(topic, session, now)
+                    progress.hear(topic, neighbor, report, now)
             case Request(key) if len(neighbor.requests) < answers.MAX_OPEN_REQUESTS:
                 neighbor.requests[key] = (message, now)
                 answers.serve(topic, neighbor, now)
@@ -117,7 +116,8 @@ class TopicDelivery:
             self._greet(neighbor.peer, now, asks=not neighbor.is_ordered, answers=True)
         if is_start:
             neighbor.asked.clear()
-            progress.report(topic, neighbor, topic.log.of_topic(topic.topic_id), now)
+            sessions = list(islice(topic.log.of_topic(topic.topic_id), progress.MAX_VIEWS))
+            progress.report(topic, neighbor, reversed(sessions), now)
 
     # --- our own messages ----------------------------------------------------------------------------------
 
