@@ -9,22 +9,15 @@ import pytest
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.events import Event, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, MAX_AHEAD_MS
-from kukuri_sidecar.node.topics.publish_queue import (
-    CONFIRM_NEIGHBORS,
-    MAX_OPEN_RECEIPTS,
-    MAX_QUEUED_MESSAGES,
-    RECEIPT_TIMEOUT_S,
-    Queue,
-    QueuedMessage,
-    Receipts,
-)
+from kukuri_sidecar.node.topics.envelopes import Series
+from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, QueuedMessage
+from kukuri_sidecar.node.topics.receipts import CONFIRM_NEIGHBORS, MAX_OPEN_RECEIPTS, RECEIPT_TIMEOUT_S, Receipt, Receipts
+from kukuri_sidecar.proto.delivery.clocks import MAX_AGE_MS, MAX_AHEAD_MS
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 pytestmark = pytest.mark.anyio
 
 TOPIC, OTHER_TOPIC = TopicId(b"\1" * 32), TopicId(b"\2" * 32)
-PEER = EndpointId(b"p" * 32)
 
 
 def name(number: int) -> MessageId:
@@ -38,6 +31,30 @@ class Clocks(dict):
 
     def refresh(self, peer: EndpointId) -> None:
         """Do nothing: these clocks never change."""
+
+
+class PlainNeighbors:
+    """Neighbours that cannot give a verdict, as Rust nodes and released sidecars."""
+
+    def speaks(self, peer: EndpointId) -> bool:
+        return False
+
+    def neighbors(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
+        return ()
+
+
+def take_all(queue: Queue, now: float) -> list[QueuedMessage]:
+    return list(iter(lambda: queue.take(now), None))
+
+
+def send(receipt: Receipt, count: int) -> None:
+    for number in range(count):
+        receipt.note_sent(name(number))
+
+
+def ack(receipt: Receipt) -> None:
+    """Let the next recipient acknowledge."""
+    receipt.note_ack(name(len(receipt.verdicts)))
 
 
 class Told:
@@ -84,11 +101,11 @@ async def queue(timer_queue: TimerQueue, told: Told) -> Queue:
 
 @pytest.fixture
 async def receipts(timer_queue: TimerQueue, told: Told) -> Receipts:
-    return Receipts(timer_queue, told.emit, Clocks())
+    return Receipts(timer_queue, told.emit, Clocks(), PlainNeighbors())
 
 
 def message(number: int, ttl_s: float = 30.0) -> QueuedMessage:
-    return QueuedMessage(name(number), b"content", False, anyio.current_time() + ttl_s)
+    return QueuedMessage(name(number), b"content", Series.KEPT, anyio.current_time() + ttl_s)
 
 
 # --- queue --------------------------------------------------------------------------------------------------
@@ -97,10 +114,10 @@ def message(number: int, ttl_s: float = 30.0) -> QueuedMessage:
 async def test_waiting_messages_are_handed_out_once_and_in_order(queue: Queue, told: Told) -> None:
     for number in (3, 1, 2):
         queue.add(message(number))
-    taken = queue.take_all(anyio.current_time())
+    taken = take_all(queue, anyio.current_time())
     assert [item.message_id for item in taken] == [name(3), name(1), name(2)]
     assert len(queue) == 0
-    assert queue.take_all(anyio.current_time()) == []
+    assert take_all(queue, anyio.current_time()) == []
     await anyio.sleep(100)
     assert told.take() == []  # the receipts report the outcome
 
@@ -124,7 +141,7 @@ async def test_what_expires_at_the_very_moment_of_the_first_neighbour_is_not_sen
 ) -> None:
     queue.add(message(1, 10.0))
     queue.add(message(2, 10.5))
-    taken = queue.take_all(anyio.current_time() + 10.0)
+    taken = take_all(queue, anyio.current_time() + 10.0)
     assert [item.message_id for item in taken] == [name(2)]
     assert told.take() == [(1, "expired", 0)]
 
@@ -167,7 +184,7 @@ async def test_queues_of_two_topics_do_not_disturb_each_other(timer_queue: Timer
     first, second = Queue(TOPIC, timer_queue, told.emit), Queue(OTHER_TOPIC, timer_queue, told.emit)
     first.add(message(1, 5.0))
     second.add(message(2, 5.0))
-    first.take_all(anyio.current_time())
+    take_all(first, anyio.current_time())
     await anyio.sleep(10)
     assert [event for _, event in told.events] == [
         TopicPublishedEvent(OTHER_TOPIC.hex(), name(2).hex(), "expired", 0)
@@ -190,7 +207,7 @@ async def test_every_queued_message_has_exactly_one_fate(
                 refused += 1
                 assert len(queue) == MAX_QUEUED_MESSAGES
         elif action < 0.77:
-            taken += [int.from_bytes(item.message_id, "big") for item in queue.take_all(anyio.current_time())]
+            taken += [int.from_bytes(item.message_id, "big") for item in take_all(queue, anyio.current_time())]
         elif action < 0.78:
             queue.fail_all()
         else:
@@ -207,13 +224,13 @@ async def test_every_queued_message_has_exactly_one_fate(
 
 async def test_two_acknowledgements_confirm_a_message(receipts: Receipts, told: Told) -> None:
     receipt = receipts.open(TOPIC, name(1))
-    receipt.sent_to = 5
-    receipt.note_ack(PEER)
+    send(receipt, 5)
+    ack(receipt)
     assert told.take() == []
-    receipt.note_ack(PEER)
+    ack(receipt)
     assert told.take() == [(1, "acked", CONFIRM_NEIGHBORS)]
     for _ in range(3):
-        receipt.note_ack(PEER)  # the other acknowledgements come later
+        ack(receipt)  # the other acknowledgements come later
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
     assert told.take() == []
     assert len(receipts) == 0
@@ -221,8 +238,8 @@ async def test_two_acknowledgements_confirm_a_message(receipts: Receipts, told: 
 
 async def test_an_only_neighbour_is_enough(receipts: Receipts, told: Told) -> None:
     receipt = receipts.open(TOPIC, name(1))
-    receipt.sent_to = 1
-    receipt.note_ack(PEER)
+    send(receipt, 1)
+    ack(receipt)
     assert told.take() == [(1, "acked", 1)]
 
 
@@ -232,16 +249,16 @@ async def test_too_few_acknowledgements_expire_at_the_moment_with_their_number(
 ) -> None:
     start = anyio.current_time()
     receipt = receipts.open(TOPIC, name(1))
-    receipt.sent_to = 3
+    send(receipt, 3)
     for _ in range(acks):
-        receipt.note_ack(PEER)
+        ack(receipt)
     await anyio.sleep(RECEIPT_TIMEOUT_S - 0.001)
     assert told.events == []
     await anyio.sleep(0.002)
     assert [round(at - start, 6) for at, _ in told.events] == [RECEIPT_TIMEOUT_S]
     assert told.take() == [(1, "expired", acks)]
-    receipt.note_ack(PEER)
-    receipt.note_ack(PEER)
+    ack(receipt)
+    ack(receipt)
     assert told.take() == []
 
 
@@ -254,13 +271,13 @@ async def test_a_message_that_reached_nobody_expires(receipts: Receipts, told: T
 async def test_a_message_published_twice_is_confirmed_twice(receipts: Receipts, told: Told) -> None:
     """Both have the same message id, because the payload is the same, but each publish gets its own event."""
     first = receipts.open(TOPIC, name(1))
-    first.sent_to = 2
+    send(first, 2)
     await anyio.sleep(10)
     second = receipts.open(TOPIC, name(1))
-    second.sent_to = 2
-    first.note_ack(PEER)
-    second.note_ack(PEER)
-    first.note_ack(PEER)
+    send(second, 2)
+    ack(first)
+    ack(second)
+    ack(first)
     assert told.take() == [(1, "acked", 2)]
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
     assert told.take() == [(1, "expired", 1)]
@@ -268,8 +285,9 @@ async def test_a_message_published_twice_is_confirmed_twice(receipts: Receipts, 
 
 async def test_the_same_message_in_two_topics_is_two_messages(receipts: Receipts, told: Told) -> None:
     one, other = receipts.open(TOPIC, name(1)), receipts.open(OTHER_TOPIC, name(1))
-    one.sent_to = other.sent_to = 1
-    other.note_ack(PEER)
+    send(one, 1)
+    send(other, 1)
+    ack(other)
     assert [event for _, event in told.events] == [
         TopicPublishedEvent(OTHER_TOPIC.hex(), name(1).hex(), "acked", 1)
     ]
@@ -280,8 +298,8 @@ async def test_awaited_confirmations_have_a_most(receipts: Receipts, told: Told)
     with pytest.raises(LimitReached) as caught:
         receipts.open(TOPIC, name(9999))
     assert caught.value.details == {"limit": "open_receipts", "max": MAX_OPEN_RECEIPTS, "retry_at_ms": None}
-    opened[5].sent_to = 1
-    opened[5].note_ack(PEER)
+    send(opened[5], 1)
+    ack(opened[5])
     receipts.open(TOPIC, name(9999))
     assert len(receipts) == MAX_OPEN_RECEIPTS
     await anyio.sleep(RECEIPT_TIMEOUT_S + 1)
@@ -295,9 +313,9 @@ async def test_what_was_promised_in_a_queue_is_counted_beyond_the_most(
     """No caller could receive a refusal here, and an error would end the node at its first neighbor."""
     for number in range(MAX_OPEN_RECEIPTS):
         receipts.open(TOPIC, name(number))
-    receipt = receipts.open(TOPIC, name(9999), promised=True)
-    receipt.sent_to = 1
-    receipt.note_ack(PEER)
+    receipt = receipts.open(TOPIC, name(9999), queued_as=name(9999))
+    send(receipt, 1)
+    ack(receipt)
     assert told.take() == [(9999, "acked", 1)]
 
 
@@ -318,7 +336,7 @@ async def test_a_neighbour_whose_clock_rejects_a_message_does_not_confirm_it(
     timer_queue: TimerQueue, told: Told, ages_ms: list[int | None], state: str, acked_by: int
 ) -> None:
     clocks = Clocks({name(number): age_ms for number, age_ms in enumerate(ages_ms)})
-    receipt = Receipts(timer_queue, told.emit, clocks).open(TOPIC, name(1), signed_ms=0)
+    receipt = Receipts(timer_queue, told.emit, clocks, PlainNeighbors()).open(TOPIC, name(1), signed_ms=0)
     for step in (receipt.note_sent, receipt.note_ack):
         for peer in clocks:
             step(peer)

@@ -322,7 +322,7 @@ def test_a_topic_may_have_its_own_frame_limit() -> None:
 
 
 def test_the_owner_may_refuse_messages() -> None:
-    core = new_core(accept=lambda topic, sender, content, now: content != b"bad")
+    core = new_core(accept=lambda topic, sender, message, now: message.content != b"bad")
     core.handle(JoinTopic(TOPIC), 0.0)
     got(core, 1, Join(None))
     got(core, 2, Join(None))
