@@ -353,6 +353,17 @@ export interface EventHeader {
   ts_ms: number;
 }
 
+/** Params of `events.grant`. */
+export interface EventsGrantParams {
+  /** The number that `events.subscribe` returned. */
+  subscription: number;
+  /** How many more events the node may send. */
+  credit: number;
+}
+
+/** Result of `events.grant`. */
+export type EventsGrantResult = Record<string, never>;
+
 /** Params of `events.subscribe`. */
 export interface EventsSubscribeParams {
   /** The event types to receive; null: all except `log`. Default: null. */
@@ -363,6 +374,8 @@ export interface EventsSubscribeParams {
   subscription?: number | null;
   /** Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored. Default: null. */
   after_seq?: number | null;
+  /** Turns on flow control: the node sends this many events, and further ones as `events.grant` allows. null: no flow control, or no change if the subscription is resumed. The Node and Python clients set this themselves. Default: null. */
+  credit?: number | null;
 }
 
 /** Result of `events.subscribe`. The subscription's events start after this response. */
@@ -1523,6 +1536,8 @@ export interface Methods {
   "rpc.discover": { params: NoParams; result: Record<string, unknown> };
   /** Receive events as `event` notifications. At most 8 subscriptions can exist. */
   "events.subscribe": { params: EventsSubscribeParams; result: EventsSubscribeResult };
+  /** Let a subscription with flow control send more events. You can send this as a notification. */
+  "events.grant": { params: EventsGrantParams; result: EventsGrantResult };
   /** End a subscription. None of the subscription's events arrive after the response to this call. */
   "events.unsubscribe": { params: EventsUnsubscribeParams; result: EventsUnsubscribeResult };
   /** Return the effective configuration, each value's source, and the fields locked by the environment. */

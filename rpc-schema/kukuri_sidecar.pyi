@@ -328,6 +328,17 @@ class EventHeader(TypedDict, total=False):
     ts_ms: Required[int]
     """Unix time of the event in milliseconds."""
 
+class EventsGrantParams(TypedDict, total=False):
+    """Params of `events.grant`."""
+    subscription: Required[int]
+    """The number that `events.subscribe` returned."""
+    credit: Required[int]
+    """How many more events the node may send."""
+
+class EventsGrantResult(TypedDict, total=False):
+    """Result of `events.grant`."""
+    pass
+
 class EventsSubscribeParams(TypedDict, total=False):
     """Params of `events.subscribe`."""
     types: list[str] | None
@@ -338,6 +349,8 @@ class EventsSubscribeParams(TypedDict, total=False):
     """Resume this subscription instead of creating one; leave out `types` and `topic_ids`, as its filter cannot change."""
     after_seq: int | None
     """Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored."""
+    credit: int | None
+    """Turns on flow control: the node sends this many events, and further ones as `events.grant` allows. null: no flow control, or no change if the subscription is resumed. The Node and Python clients set this themselves."""
 
 class EventsSubscribeResult(TypedDict, total=False):
     """Result of `events.subscribe`. The subscription's events start after this response."""
@@ -1422,6 +1435,11 @@ class Call(Protocol):
         """Receive events as `event` notifications. At most 8 subscriptions can exist."""
     @overload
     def __call__(
+        self, method: Literal["events.grant"], /, *, timeout_s: float = ..., **params: Unpack[EventsGrantParams]
+    ) -> EventsGrantResult:
+        """Let a subscription with flow control send more events. You can send this as a notification."""
+    @overload
+    def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]
     ) -> EventsUnsubscribeResult:
         """End a subscription. None of the subscription's events arrive after the response to this call."""
@@ -1577,6 +1595,11 @@ class AsyncCall(Protocol):
         self, method: Literal["events.subscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsSubscribeParams]
     ) -> EventsSubscribeResult:
         """Receive events as `event` notifications. At most 8 subscriptions can exist."""
+    @overload
+    async def __call__(
+        self, method: Literal["events.grant"], /, *, timeout_s: float = ..., **params: Unpack[EventsGrantParams]
+    ) -> EventsGrantResult:
+        """Let a subscription with flow control send more events. You can send this as a notification."""
     @overload
     async def __call__(
         self, method: Literal["events.unsubscribe"], /, *, timeout_s: float = ..., **params: Unpack[EventsUnsubscribeParams]

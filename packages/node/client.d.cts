@@ -31,7 +31,7 @@ export interface CallOptions {
 }
 
 export interface SubscribeOptions extends CallOptions {
-  /** Events that wait for the loop at most; default 4096. Above it the oldest become one `lagged` event. */
+  /** Events that wait for the loop at most; default 4096. The sidecar holds back further ones. */
   highWaterMark?: number;
 }
 

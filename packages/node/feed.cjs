@@ -10,7 +10,7 @@ const { Subscription } = require("./subscription.cjs");
 class Feed {
   #feeds;
   #filter = null;
-  #reader = null; // { events, params, highWaterMark, sidecar }; a continuation replaces it
+  #reader = null; // { events, params, unread, caughtUpTo, sidecar }; a continuation replaces it
   #source = null; // { events, sidecar, number } of the subscription at the latest process
   #lastSeqs = new Map(); // Key: subscription number with offset. Value: the highest `seq` received.
   #following = Promise.resolve();
@@ -31,10 +31,11 @@ class Feed {
 
   /** Returns a new iterator of the events and ends the previous iterator. */
   read(params, highWaterMark) {
-    this.#reader?.events.discard();
+    // What the previous iterator left unread is kept in case its process dies, or is dead, and cannot replay it.
+    const unread = this.#reader ? [...this.#reader.unread, ...this.#reader.events.discard()] : [];
     if (params.subscription == null) this.#filter = params;
     const events = new Subscription(null, highWaterMark, () => this.#unsubscribe());
-    this.#reader = { events, params, highWaterMark, sidecar: null };
+    this.#reader = { events, params, unread, caughtUpTo: params.subscription, sidecar: null };
     return events;
   }
 
@@ -62,9 +63,11 @@ class Feed {
   }
 
   async #subscribe(reader, sidecar, offset) {
-    const events = await sidecar.subscribe(this.#paramsAt(sidecar), { highWaterMark: reader.highWaterMark });
+    const params = this.#paramsAt(sidecar);
+    if (!reader.sidecar && this.owns(reader.params.subscription)) this.#catchUp(reader, offset);
+    const events = await sidecar.subscribe(params, { highWaterMark: Infinity, passedTo: reader.events });
     const number = offset + events.id;
-    if (!reader.sidecar && this.owns(reader.params.subscription)) this.#reportLost(reader, number);
+    reader.unread = [];
     reader.sidecar = sidecar;
     this.#filter = events.filter;
     this.#source = { events, sidecar, number };
@@ -88,14 +91,20 @@ class Feed {
     return params;
   }
 
-  /** Sends a `lagged` event for each dead process that had events after the reader's position. */
-  #reportLost({ events, params }, current) {
+  /** Sends the unread events of dead processes after the reader's position, and `lagged` for those that are gone. */
+  #catchUp(reader, offset) {
+    const { events, params, unread, caughtUpTo } = reader;
+    reader.caughtUpTo = Math.max(caughtUpTo, offset);
+    reader.unread = unread.filter((event) => event.subscription > offset);
     for (const [subscription, lastSeq] of this.#lastSeqs) {
       const seen = subscription === params.subscription ? (params.after_seq ?? 0) : 0;
-      const missed = lastSeq - seen;
-      if (subscription >= params.subscription && subscription < current && missed > 0) {
-        events.push({ subscription, seq: seen + 1, ts_ms: Date.now(), type: "lagged", topic_id: null, missed });
+      if (subscription < caughtUpTo || subscription > offset) continue;
+      const kept = unread.filter((event) => event.subscription === subscription && event.seq > seen);
+      const missed = (kept.length > 0 ? kept[0].seq - 1 : lastSeq) - seen;
+      if (missed > 0) {
+        events.push({ subscription, seq: seen + 1, ts_ms: Date.now(), type: "lagged", topic_id: null, missed }, false);
       }
+      for (const event of kept) events.push(event, false);
     }
   }
 

@@ -77,13 +77,23 @@ class Sidecar {
   }
 
   /** Subscribe to events; iterate the result. It may be called before `initialize`, so that no event is missed. */
-  async subscribe(params = {}, { highWaterMark = 4096, timeoutMs = 30_000, signal } = {}) {
-    let subscription;
+  async subscribe(params = {}, { highWaterMark = 4096, timeoutMs = 30_000, signal, passedTo } = {}) {
+    const subscription = new Subscription(null, highWaterMark, () => this.#unsubscribe(subscription));
+    const reader = passedTo ?? subscription; // a Feed passes the events on, and only its reader frees credit
     // Registered while the answer is read: the first events may stand in the same chunk.
-    const answered = this.#request("events.subscribe", params, timeoutMs, signal, ({ subscription: id }) => {
-      subscription = new Subscription(id, highWaterMark, () => this.#unsubscribe(subscription), this.#filters.get(id));
-      this.#subscriptions.get(id)?.discard();
-      this.#subscriptions.set(id, subscription);
+    const ask = (credit) =>
+      this.#request("events.subscribe", { ...params, credit }, timeoutMs, signal, ({ subscription: id }) => {
+        Object.assign(subscription, { id, filter: this.#filters.get(id) });
+        this.#subscriptions.get(id)?.discard();
+        this.#subscriptions.set(id, subscription);
+        if (credit === undefined) return;
+        reader.grantThrough((more) =>
+          this.#send(frame({ method: "events.grant", params: { subscription: id, credit: more } })),
+        );
+      });
+    const answered = ask(reader.firstCredit()).catch((error) => {
+      if (error instanceof RpcError && error.details?.path === "credit") return ask(undefined); // an older sidecar
+      throw error;
     });
     if (params?.subscription != null) this.#continuing.add(answered);
     await answered.finally(() => this.#continuing.delete(answered));
@@ -101,7 +111,10 @@ class Sidecar {
   /** Records the filter of each subscription, because a continued feed needs it after a restart. */
   #trackFilter({ method, params }, result) {
     if (method === "events.unsubscribe") this.#filters.delete(params.subscription);
-    if (method === "events.subscribe" && params?.subscription == null) this.#filters.set(result.subscription, params);
+    if (method === "events.subscribe" && params?.subscription == null) {
+      const { credit, ...filter } = params ?? {};
+      this.#filters.set(result.subscription, filter);
+    }
   }
 
   /**

@@ -1,6 +1,12 @@
+const MAX_CREDIT = 2 ** 31 - 1; // what events.subscribe takes
+const GRANT_EVENTS = 256; // credit goes back to the sidecar in batches of this size
+const GRANT_MS = 100; // a reader with a backlog returns credit this often, so that senders see its progress
+
 /**
- * Events of one subscription, as an async iterator. At most `highWaterMark` wait; beyond that the oldest are dropped
- * and told as one `lagged`, as the sidecar does. Reading is never paused: a loop that awaits a call would wait forever.
+ * Events of one subscription, as an async iterator. At most `highWaterMark` wait: the sidecar gets one credit for each
+ * free place, and holds back further events. Stdout is never paused: a loop that awaits a call would wait forever.
+ *
+ * An older sidecar has no flow control. The oldest events are then dropped and told as one `lagged`.
  */
 class Subscription {
   discarded = false;
@@ -11,23 +17,53 @@ class Subscription {
   #failure = null;
   #highWaterMark;
   #unsubscribe;
+  #grant = null;
+  #taken = 0; // events read whose credit we have not returned yet
+  #grantedAt = 0;
 
   constructor(id, highWaterMark, unsubscribe, filter) {
     this.id = id;
     this.filter = filter;
-    this.#highWaterMark = highWaterMark;
+    this.#highWaterMark = Math.min(Math.max(1, Math.floor(highWaterMark)), MAX_CREDIT);
     this.#unsubscribe = unsubscribe;
   }
 
-  push(event) {
+  /** Returns the credit for a new `events.subscribe`. Unread events of dead processes reduce it. */
+  firstCredit() {
+    this.#grant = null;
+    this.#taken = 0;
+    return Math.max(0, this.#highWaterMark - this.#queue.length);
+  }
+
+  /** From now on, `grant(credit)` is called as the application reads. */
+  grantThrough(grant) {
+    this.#grant = grant;
+    this.#returnCredit(0);
+  }
+
+  #returnCredit(taken) {
+    this.#taken += taken;
+    if (!this.#grant || this.#taken === 0 || this.#ended) return;
+    const batch = Math.min(GRANT_EVENTS, this.#highWaterMark / 2);
+    const now = performance.now();
+    if (this.#taken >= batch || (this.#queue.length > batch && now >= this.#grantedAt + GRANT_MS)) {
+      this.#grant(this.#taken);
+      this.#taken = 0;
+      this.#grantedAt = now;
+    }
+  }
+
+  /** `mayDrop` is false for events that are already in this process and so cannot grow without bound. */
+  push(event, mayDrop = !this.#grant) {
     if (this.#ended) return;
     const reader = this.#waiting.shift();
     if (reader) {
       reader.resolve({ value: event, done: false });
+      this.#returnCredit(1);
       return;
     }
     this.#queue.push(event);
-    if (this.#queue.length > this.#highWaterMark) {
+    if (mayDrop && this.#queue.length > this.#highWaterMark) {
       const oldest = this.#queue.shift();
       const { subscription, seq, ts_ms } = oldest;
       this.#lost ??= { subscription, seq, ts_ms, type: "lagged", topic_id: null, missed: 0 };
@@ -44,12 +80,12 @@ class Subscription {
     }
   }
 
-  /** Ends the iterator and drops its unread events, without unsubscribing. */
+  /** Ends the iterator without unsubscribing, and returns the events that it drops unread. */
   discard() {
     this.discarded = true;
     this.end(null);
-    this.#queue = [];
     this.#lost = null;
+    return this.#queue.splice(0);
   }
 
   async next() {
@@ -58,7 +94,11 @@ class Subscription {
       this.#lost = null;
       return { value, done: false };
     }
-    if (this.#queue.length > 0) return { value: this.#queue.shift(), done: false };
+    if (this.#queue.length > 0) {
+      const value = this.#queue.shift();
+      this.#returnCredit(1);
+      return { value, done: false };
+    }
     if (this.#failure) throw this.#failure;
     if (this.#ended) return { value: undefined, done: true };
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));

@@ -63,6 +63,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("log.get", {}),
     ("topic.leave", {"topic_id": TOPIC}),
     ("identity.rotate", {}),
+    ("events.grant", {"subscription": 1, "credit": 1}),
     ("events.unsubscribe", {"subscription": 1}),
 ]
 FAILS = {"peer.connect", "peer.send", "discovery.resolve", "provider.respond"}  # these need another peer

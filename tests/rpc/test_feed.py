@@ -553,3 +553,67 @@ def test_large_messages_that_wait_for_room_are_not_lost(subscriptions: int) -> N
         hub.publish(message(payload=bytes(100_000)), 0, 0)
     assert hub.lost == 0
     assert hub.queued_bytes >= feed.MAX_BYTES // 2
+
+
+# --- flow control -------------------------------------------------------------------------------------------
+
+
+def with_credit(credit: int, subscriptions: int = 1) -> Feed:
+    """Return a feed whose first subscription has flow control."""
+    source = started(*[(None, None)] * subscriptions)
+    source.set_credit(1, credit)
+    return source
+
+
+def seqs(events: list[Json]) -> list[int]:
+    return [event["seq"] for event in events]
+
+
+@pytest.mark.parametrize("count", [2, 3, 4])
+def test_each_event_uses_one_credit(count: int) -> None:
+    source = with_credit(3)
+    for _ in range(count):
+        source.publish(message(), 0, 0)
+    assert seqs(drain(source)) == [1, 2, 3][:count]
+    source.grant(1, 1)
+    assert seqs(drain(source)) == [4] * (count == 4)
+
+
+def test_a_reader_that_waits_for_room_loses_no_topic_message() -> None:
+    source, read = with_credit(10), []
+    while len(read) < 3 * MAX_EVENTS:
+        while source.has_room(TOPICS[0]):
+            source.publish(message(), 0, 0)
+        read += (batch := drain(source))
+        source.grant(1, len(batch))
+    assert seqs(read) == list(range(1, len(read) + 1))
+    assert source.lost == 0
+
+
+@pytest.mark.parametrize(("unread", "lost"), [(MAX_EVENTS - 1, 0), (MAX_EVENTS, 0), (MAX_EVENTS + 1, 1)])
+def test_a_resume_replays_unread_events_beside_a_full_queue(unread: int, lost: int) -> None:
+    source = with_credit(unread)
+    for _ in range(unread + MAX_EVENTS - 1):
+        source.publish(message(), 0, 0)
+        source.take()
+    if lost:
+        source.publish(message(), 0, 0)
+    source.resume(1, 0, 0)
+    source.release(1)
+    if not lost:
+        source.publish(message(), 0, 0)
+    source.end_flow_control()
+    got = drain(source)
+    assert seqs(got) == list(range(1, unread + MAX_EVENTS + 1))
+    assert types(got).count("lagged") == lost
+
+
+def test_an_abandoned_subscription_leaves_the_others_their_events_and_replay() -> None:
+    source = with_credit(0, subscriptions=2)
+    for seq in range(1, 101):
+        assert source.has_room(TOPICS[0])
+        source.publish(message(payload=bytes(100_000)), 0, 0)
+        assert [(event["subscription"], event["seq"]) for event in drain(source)] == [(2, seq)]
+    source.resume(2, 80, 0)
+    source.release(2)
+    assert types(drain(source)) == ["topic.message"] * 20

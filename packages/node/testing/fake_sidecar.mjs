@@ -56,6 +56,10 @@ const methods = {
 async function answer({ id, method, params }) {
   if (method === "$/cancelRequest") {
     cancelled.push(params.id);
+  } else if (method === "events.subscribe" && "credit" in params) {
+    // Like a sidecar from before flow control.
+    const data = { kind: "invalid_params", retryable: false, details: { path: "credit", reason: "unknown field" } };
+    say({ id, error: { code: -32602, message: "credit: unknown field", data } });
   } else if (method === "events.subscribe") {
     // The answer and the first events in one write.
     const lines = [{ id, result: { subscription: 5 } }, event(5, 1), event(5, 2)];

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
@@ -11,10 +12,15 @@ if TYPE_CHECKING:
     from kukuri_client.schema import AnyEvent, LaggedEvent
 
 MAX_WAITING_EVENTS = 4096
+GRANT_EVENTS = 256  # credit goes back to the sidecar in batches of this size
+GRANT_S = 0.1  # a reader with a backlog returns credit this often, so that senders see its progress
 
 
 class Feed:
-    """Holds events until the application takes them. ``wake`` is called after every change."""
+    """Holds events until the application takes them. ``wake`` is called after every change.
+
+    The sidecar gets one credit for each free place in the queue, and holds back further events.
+    """
 
     def __init__(self, params: Mapping[str, Any], wake: Callable[[], None], *, is_kept: bool) -> None:
         self.params = params  # sent with the next `events.subscribe`
@@ -26,16 +32,49 @@ class Feed:
         self._events: deque[AnyEvent] = deque()
         self._lost: LaggedEvent | None = None
         self._error: Exception | None = None
+        self._grant: Callable[[int], None] | None = None
+        self._taken = 0  # events taken whose credit we have not returned yet
+        self._granted_at = 0.0
+        self._old = 0  # this many events at the front of the queue came from a process that has died
         self._lock = threading.RLock()
 
+    def first_credit(self) -> int:
+        """Return the credit for a new `events.subscribe`. Unread events of dead processes reduce it."""
+        with self._lock:
+            self._grant, self._taken, self._old = None, 0, len(self._events)
+            return max(0, MAX_WAITING_EVENTS - self._old)
+
+    def grant_through(self, grant: Callable[[int], None]) -> None:
+        """Return credit by calling ``grant``, which must not wait for a lock."""
+        with self._lock:
+            self._grant = grant
+            self._return_credit()
+
+    def inherit(self, events: list[AnyEvent]) -> None:
+        """Queue the events that another feed has left unread."""
+        with self._lock:
+            if not self.has_ended:
+                self._events.extend(events)
+        self._wake()
+
+    def take_old(self) -> list[AnyEvent]:
+        """Remove and return the unread events of dead processes, which no sidecar can replay."""
+        with self._lock:
+            self._taken += self._old
+            return [self._pop() for _ in range(self._old)]
+
     def push(self, event: AnyEvent) -> None:
-        """Queue an event. A full queue drops its oldest event and counts it in a ``lagged`` event."""
+        """Queue an event.
+
+        An older sidecar has no flow control. A full queue then drops its oldest event and counts it in a
+        ``lagged`` event.
+        """
         with self._lock:
             if self.has_ended:
                 return
             self._events.append(event)
-            if len(self._events) > MAX_WAITING_EVENTS:
-                oldest = self._events.popleft()
+            if self._grant is None and len(self._events) > MAX_WAITING_EVENTS:
+                oldest = self._pop()
                 self._lost = self._lost or {
                     "subscription": oldest["subscription"],
                     "seq": oldest["seq"],
@@ -54,7 +93,10 @@ class Feed:
                 lost, self._lost = self._lost, None
                 return lost
             if self._events:
-                return self._events.popleft()
+                event = self._pop()
+                self._taken += 1
+                self._return_credit()
+                return event
             if self.has_ended:
                 raise self._error or stop()
             return None
@@ -75,3 +117,15 @@ class Feed:
         self.unsubscribe()
         self._wake()
         return unread
+
+    def _pop(self) -> AnyEvent:
+        self._old = max(0, self._old - 1)
+        return self._events.popleft()
+
+    def _return_credit(self) -> None:
+        if not self._grant or not self._taken or self.has_ended:
+            return
+        batch, now = min(GRANT_EVENTS, MAX_WAITING_EVENTS // 2), time.monotonic()
+        if self._taken >= batch or (len(self._events) > batch and now >= self._granted_at + GRANT_S):
+            self._grant(self._taken)
+            self._taken, self._granted_at = 0, now

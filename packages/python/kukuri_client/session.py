@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from kukuri_client.errors import RpcError, SidecarExit
@@ -26,6 +27,7 @@ class Request:
     params: Mapping[str, Any]
     wake: Callable[[], None] = lambda: None
     feed: Feed | None = None  # receives the events if the call is `events.subscribe`
+    has_credit: bool = True  # False once the sidecar has refused flow control for ``feed``
     is_done: bool = False
     result: Any = None
     error: Exception | None = None
@@ -65,7 +67,7 @@ class Session:
             if self.exit:
                 request.finish(None, self.exit)
             else:
-                self._send({"id": number, "method": request.method, "params": request.params})
+                self._send({"id": number, "method": request.method, "params": self._params(request)})
                 self._requests[number] = request
             return number
 
@@ -117,15 +119,36 @@ class Session:
             number = feed.params.get("subscription", 0)
             if number in self._filters:
                 if previous := self._feeds.pop(number, None):
-                    for event in previous.close():
-                        feed.push(event)
+                    feed.inherit(previous.close())
                 self._attach(feed, number)
+
+    def _params(self, request: Request) -> Mapping[str, Any]:
+        """Return the params to send; a feed asks for flow control."""
+        if not request.feed:
+            return request.params
+        previous = self._feeds.get(request.params.get("subscription", 0))
+        if previous and (unread := previous.take_old()):
+            # The application has read nothing of this process yet, so its `after_seq` is from a dead one.
+            request.feed.inherit(unread)
+            request.params = {**request.params, "after_seq": 0}
+        params = {**request.params, "credit": request.feed.first_credit()}
+        if not request.has_credit:
+            del params["credit"]
+        return params
+
+    def _grant(self, number: int, credit: int) -> None:
+        # This takes no lock, because the caller holds the feed's.
+        self._send({"method": "events.grant", "params": {"subscription": number, "credit": credit}})
 
     def _send(self, message: Json) -> None:
         self._write(json.dumps({"jsonrpc": "2.0", **message}).encode() + b"\n")
 
     def _answer(self, request: Request, response: Json) -> None:
         error = RpcError(request.method, response["error"]) if response.get("error") else None
+        if error and request.feed and request.has_credit and error.details.get("path") == "credit":
+            request.has_credit = False  # an older sidecar
+            self.send(request)
+            return
         if error:
             if request.feed:
                 request.feed.end(error)
@@ -134,6 +157,8 @@ class Session:
             self._filters.setdefault(number, request.params)
             if request.feed:
                 self._attach(request.feed, number)
+                if request.has_credit:
+                    request.feed.grant_through(partial(self._grant, number))
         elif request.method == "events.unsubscribe":
             self._filters.pop(request.params["subscription"], None)
             if feed := self._feeds.pop(request.params["subscription"], None):

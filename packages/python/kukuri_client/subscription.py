@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 class Subscription(Iterator["AnyEvent"]):
     """Events in order. Ends when it or the sidecar is closed; raises SidecarExit if the sidecar dies.
 
-    At most 4096 events are queued. Older events are dropped and counted in one ``lagged`` event.
+    At most 4096 events are queued. The sidecar holds back further ones until you read.
     """
 
     def __init__(self, params: Mapping[str, object], *, is_kept: bool = False) -> None:

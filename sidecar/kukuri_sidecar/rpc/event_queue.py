@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Iterable
 
@@ -44,7 +45,8 @@ class EventQueue:
     """The filter and the event queue of one subscription.
 
     ``length`` is the number of queued events and ``bytes`` their approximate encoded size. The attribute
-    ``told`` holds the events already sent, for replay.
+    ``told`` holds the events already sent, for replay. ``credit`` is the number of events that may still be
+    sent; it is inf without flow control.
     """
 
     __slots__ = (
@@ -56,6 +58,7 @@ class EventQueue:
         "_topic_ids",
         "_wanted",
         "bytes",
+        "credit",
         "is_released",
         "last_seq",
         "length",
@@ -73,6 +76,7 @@ class EventQueue:
         self.last_seq = 0
         self.length = 0
         self.bytes = 0
+        self.credit: float = math.inf
         self._wanted = {kind: matches(patterns, kind) for kind in TYPE_NAMES.values()}
         self._topic_ids = None if topic_ids is None else frozenset(topic_ids)
         # The event queue, oldest first. Key: sequence number. Value: (per-topic state, encoded event).
@@ -101,7 +105,12 @@ class EventQueue:
     @property
     def is_overfull(self) -> bool:
         """Whether an event must be dropped because too many are queued."""
-        return self.length > MAX_EVENTS
+        return self.length > MAX_EVENTS + min(len(self._replay), self._max_unread)
+
+    @property
+    def _max_unread(self) -> int:
+        """Extra room for sent events that the client may hold unread, so that a resume can replay them."""
+        return 0 if self.credit == math.inf else MAX_EVENTS
 
     @property
     def can_lose(self) -> bool:
@@ -125,7 +134,7 @@ class EventQueue:
 
     def _keep(self, told: PastEvent) -> None:
         self.told.append(told)
-        if self.length + len(self.told) > MAX_EVENTS:
+        if self.length + len(self.told) > MAX_EVENTS + self._max_unread:
             self.told.forget()
 
     def wants(self, kind: str, topic_id: str | None) -> bool:
@@ -149,7 +158,7 @@ class EventQueue:
         self._entries[self.last_seq] = (bucket, tail)
         self.length += 1
         self.bytes += len(tail) + _HEADER_BYTES
-        if self.told and self.length + len(self.told) > MAX_EVENTS:
+        if self.told and self.length + len(self.told) > MAX_EVENTS + self._max_unread:
             self.told.forget()
 
     def lose(self, ts_ms: int) -> str | None:
@@ -179,9 +188,15 @@ class EventQueue:
         return bucket.topic_id
 
     def take(self) -> bytes | None:
-        """Dequeue the next event as JSON. Return None if the queue is empty or delivery has not started."""
-        if not self.is_released:
+        """Dequeue the next event as JSON. Return None if the queue is empty, paused or out of credit."""
+        if not self.is_released or self.credit <= 0:
             return None
+        event = self._dequeue()
+        if event is not None:
+            self.credit -= 1
+        return event
+
+    def _dequeue(self) -> bytes | None:
         if self._gap:
             gone, self._gap = self._gap, None
             return _HEADER % (self.number, gone.seq, gone.tail)

@@ -9,6 +9,9 @@ state, at most once per second.
 
 Sent events are kept while there is room, so a subscriber can request a replay of all events after a given
 ``seq``. If some are gone, a ``lagged`` event reports how many.
+
+A subscription with flow control sends one event per credit. Its other events wait here, where their producers
+can see the backlog, and hold up neither responses nor other subscriptions.
 """
 
 from __future__ import annotations
@@ -108,6 +111,21 @@ class Feed:
         if subscription is not None:
             subscription.is_released = True
             self._wake()
+
+    def set_credit(self, number: int, credit: int) -> None:
+        """Turn on flow control for a subscription that is not released yet."""
+        self._require(number).credit = credit
+
+    def grant(self, number: int, credit: int) -> None:
+        """Let a subscription send ``credit`` more events. Raises UnknownSubscription."""
+        self._require(number).credit += credit
+        self._wake()
+
+    def end_flow_control(self) -> None:
+        """Send all queued events regardless of credit, because they would be lost when the process exits."""
+        for subscription in self._subscriptions.values():
+            subscription.credit = math.inf
+        self._wake()
 
     def unsubscribe(self, number: int) -> tuple[int, int]:
         """End a subscription and return (last sequence number, number of undelivered events).
@@ -259,10 +277,12 @@ class Feed:
             excess += subscription.bytes + subscription.told.bytes
         while excess > 0:
             largest = max(every, key=lambda subscription: subscription.told.bytes)
-            if largest.told.bytes:
+            fullest = max(every, key=lambda subscription: subscription.bytes if subscription.can_lose else -1)
+            # An abandoned subscription must not use up the room that the others need for replay.
+            is_hoarding = fullest.credit <= 0 and fullest.can_lose and fullest.bytes * len(every) > MAX_BYTES
+            if largest.told.bytes and (largest is fullest or not is_hoarding):
                 excess -= largest.told.forget()
                 continue
-            fullest = max(every, key=lambda subscription: subscription.bytes if subscription.can_lose else -1)
             before = fullest.bytes
             self._lose(fullest, ts_ms)
             excess -= before - fullest.bytes

@@ -35,6 +35,7 @@ _EARLY = table(
     process.ping,
     process.rpc_discover,
     feed.events_subscribe,
+    feed.events_grant,
     feed.events_unsubscribe,
 )
 _LATE = (

@@ -26,6 +26,7 @@ EventPattern = Annotated[
         "`topic.*`. A pattern that matches no type is refused with `invalid_params`.",
     ),
 ]
+Credit = Annotated[int, Meta(ge=0, le=(1 << 31) - 1)]
 
 
 class EventsSubscribeParams(Params):
@@ -56,6 +57,14 @@ class EventsSubscribeParams(Params):
             "processed. null: send all events that are still stored."
         ),
     ] = None
+    credit: Annotated[
+        Credit | None,
+        Meta(
+            description="Turns on flow control: the node sends this many events, and further ones as "
+            "`events.grant` allows. null: no flow control, or no change if the subscription is resumed. The "
+            "Node and Python clients set this themselves."
+        ),
+    ] = None
 
 
 class EventsSubscribeResult(Result):
@@ -68,6 +77,17 @@ class EventsSubscribeResult(Result):
             "never reused."
         ),
     ]
+
+
+class EventsGrantParams(Params):
+    """Params of `events.grant`."""
+
+    subscription: Annotated[int, Meta(description="The number that `events.subscribe` returned.")]
+    credit: Annotated[Credit, Meta(description="How many more events the node may send.")]
+
+
+class EventsGrantResult(Result):
+    """Result of `events.grant`."""
 
 
 class EventsUnsubscribeParams(Params):
@@ -104,6 +124,9 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
 
     The node keeps the last 4096 events of each subscription, sent or unsent. If some requested events are no
     longer stored, the replay starts with a `lagged` event that says how many are missing.
+
+    An application that reads stdout into a queue of its own should pass the size of that queue as `credit`.
+    The node then keeps up to 4096 sent events more.
     """
     feed = call.server.feed
     number = params.subscription
@@ -118,8 +141,22 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
     else:
         feed.resume(number, params.after_seq or 0, wall_ms())
+    if params.credit is not None:
+        feed.set_credit(number, params.credit)
     call.after_answer(lambda: feed.release(number))
     return EventsSubscribeResult(subscription=number)
+
+
+@rpc("events.grant", early=True, errors=(UnknownSubscription,))
+def events_grant(call: Call, params: EventsGrantParams) -> EventsGrantResult:
+    """Let a subscription with flow control send more events. You can send this as a notification.
+
+    Every event uses one credit, `lagged` included. Grant one for each event that the application has read.
+    Without credit, events wait in the node as if stdout were not read, but responses and other subscriptions
+    continue. When the process exits, it sends the waiting events regardless of credit.
+    """
+    call.server.feed.grant(params.subscription, params.credit)
+    return EventsGrantResult()
 
 
 @rpc("events.unsubscribe", early=True, errors=(UnknownSubscription,))
