@@ -19,6 +19,7 @@ class KeptSidecar {
   #ready = gate(); // the process that takes calls
   #offset = 0; // is added to the subscription numbers of the latest process
   #feeds = new Set();
+  #subscribed = Promise.resolve(); // resolves when every subscription so far has been answered
   #end = new AbortController();
 
   constructor(spawn, prepare, { onDown, firstPauseMs = FIRST_PAUSE_MS } = {}) {
@@ -47,6 +48,8 @@ class KeptSidecar {
   async call(method, params = {}, { timeoutMs = 30_000, signal } = {}) {
     const late = AbortSignal.timeout(timeoutMs);
     const given = signal ? AbortSignal.any([signal, late]) : late;
+    // Subscribing at an older sidecar takes two requests, and this call's events must not fall between them.
+    await unless(given, this.#subscribed);
     const sidecar = await unless(given, this.#ready.promise);
     if (method.startsWith("events.") && params?.subscription > this.#offset) {
       params = { ...params, subscription: params.subscription - this.#offset };
@@ -59,10 +62,11 @@ class KeptSidecar {
     const continued = [...this.#feeds].find((feed) => feed.owns(params.subscription));
     const feed = continued ?? new Feed(this.#feeds);
     const events = feed.read(params, highWaterMark);
-    this.#ready.promise.then(
+    const followed = this.#ready.promise.then(
       (sidecar) => feed.follow(sidecar, this.#offset),
       () => {}, // close() ends the feeds
     );
+    this.#subscribed = this.#subscribed.then(() => followed);
     if (this.#end.signal.aborted) feed.end(null);
     return events;
   }

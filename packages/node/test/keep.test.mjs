@@ -89,3 +89,12 @@ function deferred() {
   let resolve;
   return { promise: new Promise((done) => (resolve = done)), resolve };
 }
+
+test("a call does not overtake a subscription at a sidecar without flow control", async (t) => {
+  const fake = fileURLToPath(new URL("../testing/fake_sidecar.mjs", import.meta.url));
+  const sidecar = Sidecar.keep(() => {}, { command: [process.execPath, fake] });
+  t.after(() => sidecar.close());
+  await sidecar.start();
+  sidecar.subscribe();
+  assert.equal(await sidecar.call("subscribed"), true);
+});

@@ -4,6 +4,7 @@ import { createInterface } from "node:readline";
 
 const stubborn = process.argv.includes("--stubborn");
 const cancelled = [];
+let isSubscribed = false;
 const say = (message) => process.stdout.write(`${JSON.stringify({ jsonrpc: "2.0", ...message })}\n`);
 const event = (subscription, seq) => ({
   method: "event",
@@ -13,6 +14,7 @@ const event = (subscription, seq) => ({
 const methods = {
   echo: (params) => params,
   cancelled: () => cancelled,
+  subscribed: () => isSubscribed,
   never: () => undefined,
   fail: () => {
     throw {
@@ -61,6 +63,7 @@ async function answer({ id, method, params }) {
     const data = { kind: "invalid_params", retryable: false, details: { path: "credit", reason: "unknown field" } };
     say({ id, error: { code: -32602, message: "credit: unknown field", data } });
   } else if (method === "events.subscribe") {
+    isSubscribed = true;
     // The answer and the first events in one write.
     const lines = [{ id, result: { subscription: 5 } }, event(5, 1), event(5, 2)];
     process.stdout.write(lines.map((line) => `${JSON.stringify({ jsonrpc: "2.0", ...line })}\n`).join(""));
