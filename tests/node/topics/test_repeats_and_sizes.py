@@ -8,7 +8,7 @@ import pytest
 
 from kukuri_sidecar.errors import DuplicateMessage, RateLimited
 from kukuri_sidecar.events import NeighborDownEvent, TopicPublishedEvent
-from kukuri_sidecar.node.topics.envelopes import OWN_BURST, Mode
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.gossip.events import Received
 from kukuri_sidecar.wire.gossip_messages import Gossip, Prune
@@ -62,14 +62,11 @@ async def test_a_repeat_needs_room_for_the_envelope(world: World, size: int) -> 
     await until(lambda: b.received == [bytes(size)] * 2, 5)
 
 
-async def test_repeats_stay_within_the_rate_that_receivers_accept(world: World) -> None:
+async def test_repeats_are_heard_at_the_rate_of_any_message(world: World) -> None:
     a, b = await pair(world)
-    for _ in range(1 + int(OWN_BURST)):
+    for _ in range(1000):
         a.publish(b"hi")
-    with pytest.raises(RateLimited):
-        a.publish(b"hi")
-    a.publish(b"new")
-    await until(lambda: len(b.received) == OWN_BURST + 2, 5)
+    await until(lambda: b.received == [b"hi"] * 1000, 5)
 
 
 async def test_only_a_swarm_message_makes_one_for_neighbors_a_repeat(world: World) -> None:

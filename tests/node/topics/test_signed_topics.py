@@ -9,10 +9,14 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, NoNeighbors, RateLimited
-from kukuri_sidecar.events import Event, NeighborUpEvent, TopicInvalidEvent, TopicPublishedEvent
-from kukuri_sidecar.node.topics.envelopes import AUTHOR_BURST, AUTHOR_PER_S, Flaw, Mode
+from kukuri_sidecar.events import Event, NeighborUpEvent, TopicGapEvent, TopicInvalidEvent, TopicPublishedEvent
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
-from kukuri_sidecar.proto.author_order import HOLD_S
+from kukuri_sidecar.proto.delivery.repair import HOLD_S
+from kukuri_sidecar.proto.delivery.state import TICK_S
+from kukuri_sidecar.proto.delivery.topic import BURST_S
+from kukuri_sidecar.wire.delivery import Flaw
+from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.gossip.events import Broadcast
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import Gossip, Graft
@@ -174,7 +178,7 @@ async def test_recorded_messages_are_of_no_use_ever(attacked: list[Node]) -> Non
         await anyio.sleep(SETTLED_S)
         assert len(a.received) == len(b.received) == 75, wait_s
         assert len(c.received) == 150, wait_s
-    assert {reason for _, reason in invalid(a) + invalid(b)} == {"replayed", "expired"}
+    assert {reason for _, reason in invalid(a) + invalid(b)} == {"replayed"}
 
 
 async def test_the_first_and_every_hundredth_invalid_message_is_told(attacked: list[Node]) -> None:
@@ -204,17 +208,17 @@ async def test_a_copy_is_known_before_it_is_judged(attacked: list[Node]) -> None
     assert b.info.invalid == 0
 
 
-async def test_an_author_that_floods_is_cut_to_its_rate_and_nobody_else_is(attacked: list[Node]) -> None:
+async def test_an_author_that_floods_is_cut_to_the_topics_rate_and_nobody_else_is(attacked: list[Node]) -> None:
     a, m, b, c = attacked
-    flood = 2 * int(AUTHOR_BURST)
-    for seq in range(1, flood + 1):
+    await b.topics.join(JoinRequest(TOPIC, None, (), None, None, author_per_s=20))
+    for seq in range(1, 401):
         inject(m, sealed_by(m, b"%d" % seq, seq=seq))
     a.publish(b"patience")
     await until(lambda: b"patience" in b.received, 5)
     await anyio.sleep(SETTLED_S)
     by_m = [e for e in b.messages if e.author == m.id.hex()]
-    assert len(by_m) == pytest.approx(AUTHOR_BURST, abs=5)
-    assert b.info.invalid == flood - len(by_m)
+    assert len(by_m) == pytest.approx(20 * BURST_S, abs=5)
+    assert b.info.invalid == 400 - len(by_m)
     assert invalid(b)[0] == (1, "too_many")
     assert len(c.received) == len(b.received)
 
@@ -234,11 +238,12 @@ async def test_forgeries_in_an_authors_name_cost_it_nothing(attacked: list[Node]
     assert [e.author_seq for e in b.messages] == list(range(1, 102))
 
 
-@pytest.mark.parametrize(("ahead_s", "is_taken"), [(119, True), (121, False), (-29, True), (-31, False)])
-async def test_how_far_clocks_may_differ(world: World, ahead_s: int, is_taken: bool) -> None:
-    a, b = await line(world, SIGNED, SIGNED)
-    b.clock_skew_ms = ahead_s * 1000
-    a.publish(b"what time is it")
+@pytest.mark.parametrize(("ahead_s", "is_taken"), [(119, True), (121, False), (-29, True), (-33, False)])
+async def test_how_far_clocks_may_differ_if_the_author_cannot_be_asked(
+    world: World, ahead_s: int, is_taken: bool
+) -> None:
+    m, b = await line(world, RAW, SIGNED)
+    inject(m, sealed_by(m, b"what time is it", age_ms=ahead_s * 1000))
     await anyio.sleep(SETTLED_S)
     assert b.received == ([b"what time is it"] if is_taken else [])
     assert b.info.invalid == (not is_taken)
@@ -292,7 +297,7 @@ def numbers(node: Node) -> list[int | None]:
 
 
 async def test_an_authors_messages_come_in_order_and_a_lost_one_shows_as_a_gap(attacked: list[Node]) -> None:
-    """`signed` mode keeps the order per author; missing sequence numbers show lost messages."""
+    """An author without a log, such as a released sidecar, is waited for only briefly."""
     _, m, b, _ = attacked
     for seq in (2, 1, 4):
         inject(m, sealed_by(m, b"%d" % seq, seq=seq))
@@ -300,10 +305,12 @@ async def test_an_authors_messages_come_in_order_and_a_lost_one_shows_as_a_gap(a
     await until(lambda: len(b.received) == 3, HOLD_S / 2)
     assert b.received == [b"1", b"2", b"of another session"]
     waited = await until(lambda: len(b.received) == 4, 5)
-    assert waited == pytest.approx(HOLD_S, abs=0.03)
+    assert HOLD_S - TICK_S <= waited <= HOLD_S + 2 * TICK_S
+    assert [(e.first_seq, e.last_seq) for e in b.events if isinstance(e, TopicGapEvent)] == [(3, 3)]
     inject(m, sealed_by(m, b"3", seq=3))  # too late for its place, but delivered
     await until(lambda: len(b.received) == 5, 1)
     assert [(e.author_session, e.author_seq) for e in b.messages] == [(1, 1), (1, 2), (2, 1), (1, 4), (1, 3)]
+    assert [e.late for e in b.messages] == [False] * 4 + [True]
 
 
 async def test_in_auto_mode_nothing_waits(world: World) -> None:
@@ -337,6 +344,7 @@ async def test_messages_for_neighbours_only_make_no_gap_for_others(world: World)
 
 async def test_numbers_of_an_author_have_no_gaps_whatever_is_refused_in_between(world: World) -> None:
     a, b = await line(world, SIGNED, SIGNED)
+    await a.topics.join(JoinRequest(TOPIC, None, (), None, None, author_per_s=50))
     refused = 0
     while len(b.received) < 300:
         try:
@@ -355,8 +363,8 @@ async def test_numbers_of_an_author_have_no_gaps_whatever_is_refused_in_between(
 
 async def test_what_the_bounds_refuse_takes_no_number(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """A full queue, too many open receipts and an isolated topic leave no gap in the sequence numbers."""
-    most = 40  # within a second; more would exceed the author's rate
-    monkeypatch.setattr("kukuri_sidecar.node.topics.publish_queue.MAX_OPEN_RECEIPTS", most)
+    most = 40
+    monkeypatch.setattr("kukuri_sidecar.node.topics.receipts.MAX_OPEN_RECEIPTS", most)
     a, b = await world.node(), await world.node()
     await a.join(mode=SIGNED)
     with pytest.raises(NoNeighbors):
@@ -367,43 +375,30 @@ async def test_what_the_bounds_refuse_takes_no_number(world: World, monkeypatch:
         with pytest.raises(LimitReached):
             a.publish(b"one more", queue=True)
     await b.join(a.hint, mode=SIGNED)
-    await until(lambda: len(b.received) == MAX_QUEUED_MESSAGES, 10)
-    for connection in a.endpoint.connections:
-        connection.reads = False
+    await until(lambda: len(b.received) == MAX_QUEUED_MESSAGES and not a.topics._receipts, 10)
     unconfirmed = 0
     while len(a.topics._receipts) < most:
         a.publish(b"%d" % unconfirmed, confirm=True)
         unconfirmed += 1
-        await anyio.sleep(1 / AUTHOR_PER_S)
     with pytest.raises(LimitReached):
         a.publish(b"one too many", confirm=True)
-    for connection in a.endpoint.connections:
-        connection.reads = True
     a.publish(b"at last")
     await until(lambda: b"at last" in b.received, 60)
     assert b.messages[-1].author_seq == MAX_QUEUED_MESSAGES + unconfirmed + 1
 
 
-async def test_what_an_author_may_publish_everybody_takes(world: World) -> None:
-    """The rate limit per author also applies to our own messages: receivers would refuse more."""
-    a, b = await line(world, SIGNED, SIGNED)
+@pytest.mark.parametrize("mode", [SIGNED, RAW])
+async def test_whatever_a_member_may_publish_everybody_takes(world: World, mode: Mode) -> None:
+    a, b = await line(world, mode, mode)
     accepted = 0
-    for _ in range(20 * 20):
+    while accepted < 3000:
         try:
             a.publish(b"%d" % accepted)
             accepted += 1
         except RateLimited:
             await anyio.sleep(0.05)
     await anyio.sleep(SETTLED_S)
-    assert accepted > 300
     assert (len(b.received), b.info.invalid) == (accepted, 0)
-
-
-async def test_the_limit_per_author_is_for_signed_topics_only(world: World) -> None:
-    a, b = await line(world, RAW, RAW)
-    for number in range(1000):
-        a.publish(b"%d" % number)
-    await until(lambda: len(b.received) == 1000, 10)
 
 
 @pytest.mark.parametrize("mode", [SIGNED, AUTO])
@@ -559,4 +554,4 @@ async def test_among_hostile_and_plain_nodes_signed_ones_hear_each_other_exactly
 
 
 def test_attacks_name_every_flaw_but_the_rate() -> None:
-    assert {reason for _, reason in ATTACKS.values()} == set(Flaw) - {Flaw.TOO_MANY}
+    assert {reason for _, reason in ATTACKS.values()} == set(Flaw) - {Flaw.TOO_MANY, Flaw.TOO_LARGE}

@@ -207,9 +207,8 @@ async def test_a_publish_that_nobody_acknowledges_expires(world: World) -> None:
     a, b = await world.node(), await world.node()
     await a.join()
     await b.join(a.hint)
-    await until(lambda: a.neighbors() == 1)
-    for connection in a.endpoint.connections:
-        connection.reads = False
+    await until(lambda: a.neighbors() == b.neighbors() == 1)
+    world.net.kill(b.endpoint)
     a.publish(b"into the void", confirm=True)
     await anyio.sleep(31)
     assert [(e.state, e.acked_by) for e in a.events if isinstance(e, TopicPublishedEvent)] == [("expired", 0)]
