@@ -166,10 +166,15 @@ bench-rpc: $(BINARY) ## [ARGS=--anchor]: start-up, memory, round trips and exit 
 bench-feed: $(BINARY) ## [ARGS="5000 5"]: messages a second that a Node host can publish, and another can hear
 	@node tests/bench/feed.mjs $(BINARY) $(ARGS)
 
-bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## [NAME=rpc]: a benchmark below; without NAME throughput, CPU and latency beside the Rust endpoint
+bench: $(if $(NAME),bench-$(NAME),$(BINARY)) ## [NAME=rpc]: a benchmark below; without NAME throughput, CPU and latency beside the Rust endpoint, and without ARGS also bench-signed
 	$(if $(NAME),,$(PY) tests/bench/compare.py $(ARGS))
+	@$(if $(NAME)$(ARGS),,$(MAKE) --no-print-directory bench-signed)
 
-bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, also beside the release? (20 minutes)
+bench-signed: $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),setup,$(BINARY)) ## [ARGS="--seconds 10 --only unsigned signed"]: 1,000 signed messages a second, with history and beside native Rust nodes; the highest rate (6 minutes)
+	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
+	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
+
+bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, also beside the release? (25 minutes)
 	@build/need.sh node
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -48,7 +49,9 @@ class Budget:
 
     def fill(self, value: float) -> float:
         """Return the used share of the budget; above 1 it is exceeded."""
-        return value / self.most if self.most is not None else (self.least or 0) / value
+        if self.most is not None:
+            return value / self.most
+        return (self.least or 0) / value if value else math.inf
 
 
 @dataclass(frozen=True)

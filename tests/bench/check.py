@@ -22,6 +22,7 @@ import anyio
 import beside_release
 import compare
 import page
+import signed
 from budgets import judge, load
 from lookups import look_ups
 from rows import Row
@@ -39,6 +40,9 @@ def program(is_quick: bool) -> Iterator[Row]:
 
 PARTS: dict[str, Callable[[bool], Iterable[Row]]] = {
     "transport": lambda is_quick: compare.measure(is_quick, compare.BINARY),
+    "signed": lambda is_quick: signed.measure(
+        [str(compare.BINARY)], seconds=2.0 if is_quick else signed.SECONDS
+    ),
     "program": program,
     "lookups": lambda is_quick: anyio.run(look_ups, 2 if is_quick else 5),
     "release": lambda is_quick: beside_release.measure(turns=1 if is_quick else None),

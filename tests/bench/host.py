@@ -102,6 +102,14 @@ class Host:
         line, _, self._rest = self._rest.partition(b"\n")
         return line
 
+    def read_lines(self) -> list[bytes]:
+        """Read once, after `select`, and return the complete lines; raises EOFError."""
+        data = os.read(self.stdout, PIPE_BYTES)
+        if not data:
+            raise EOFError("stdout was closed")
+        *lines, self._rest = (self._rest + data).split(b"\n")
+        return lines
+
     def call(self, line: bytes) -> bytes:
         """Send one request and return its response; raises if that is an error."""
         self.write(line)
@@ -162,6 +170,12 @@ def memory(pid: int) -> Memory:
             if name in kib:
                 kib[name] += int(values[0])
     return Memory(kib["Rss:"] / 1024, kib["Pss:"] / 1024, len(pids))
+
+
+def peak_rss_mb(pid: int) -> float:
+    """Return the highest resident memory since the start, summed over the process and its descendants."""
+    statuses = (Path(f"/proc/{member}/status").read_text() for member in tree(pid))
+    return sum(int(status.partition("VmHWM:")[2].split()[0]) for status in statuses) * 1024 / 1e6
 
 
 def cpu_seconds(pid: int) -> float:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import base64
 import os
-import re
 import select
 import time
 from pathlib import Path
@@ -19,7 +18,7 @@ from pathlib import Path
 from host import Host, request
 from rows import Row, median, stolen_s
 from scenarios import Variant, hub
-from talk import SidecarPair, answered
+from talk import MISSED, SidecarPair, answered
 
 from kukuri_sidecar.node.config.lower_layers import MAX_STREAM_BACKLOG_BYTES
 
@@ -30,7 +29,6 @@ BUSY = ("core_percent", "receivers_percent", "source_percent")
 UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD_BYTES = 1024
 QUIET_S = 2.0  # after this time without a message, no more are expected
-MISSED = re.compile(rb'"missed":(\d+)')
 
 
 def hubs(seconds: float) -> None:

@@ -13,7 +13,7 @@ HERE = Path(__file__).parent
 ACCEPTED = HERE / "accepted.json"
 PAGE = HERE.parents[1] / "docs/performance.md"
 BEGIN, END = "<!-- made by page.py -->\n", "<!-- end -->\n"
-UNITS = {"ms": "ms", "mib": "MiB", "mb": "MB", "percent": "%", "ticks": "clock ticks"}
+UNITS = {"ms": "ms", "mib": "MiB", "mb": "MB", "percent": "%", "s": "a second", "ticks": "clock ticks"}
 INK, PALE, OURS, OVER = "#333333", "#dddddd", "#1f5fa8", "#c9772b"
 
 

@@ -6,14 +6,17 @@ the cost of the host itself: one line written, one line read.
 
 import base64
 import json
+import math
 import os
+import re
 import select
+import tempfile
 import time
-from collections.abc import Iterator
+from collections import Counter
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from host import Host, Program, cpu_seconds, request
+from host import Host, Program, cpu_seconds, peak_rss_mb, request, tree
 from rows import quantile
 
 TOPIC = os.urandom(32).hex()  # a topic that no other process on this machine uses
@@ -23,6 +26,8 @@ LATE_S = 5.0  # default time to wait after the last publish
 STAMP_BYTES = 8
 MAX_UNANSWERED = 200  # a sidecar refuses requests beyond 288 unanswered ones
 PAYLOAD = b'"payload_b64":"'
+KIND = re.compile(rb'"kind":"(\w+)"')
+MISSED = re.compile(rb'"missed":(\d+)')
 
 
 class Home(NamedTuple):
@@ -36,9 +41,23 @@ HERE = (Home(), Home())
 
 
 class SidecarPair:
-    """Two sidecars in one topic."""
+    """Two sidecars in one topic.
 
-    def __init__(self, binary: Path, homes: tuple[Home, Home] = HERE, *arguments: str) -> None:
+    `join` has further params of `topic.join`. With `profiles` each start makes new profiles in that folder.
+    """
+
+    def __init__(
+        self,
+        binary: Path,
+        homes: tuple[Home, Home] = HERE,
+        *arguments: str,
+        join: dict[str, Any] | None = None,
+        limits: dict[str, int] | None = None,
+        profiles: Path | None = None,
+    ) -> None:
+        self._join = {"topic_id": TOPIC, **(join or {})}
+        self._limits = limits or {}
+        self._profiles = profiles
         self._command = [str(binary), *arguments]
         self._homes = homes
 
@@ -52,13 +71,18 @@ class SidecarPair:
                 "dns": {"origins": []},
                 "pkarr": {"relays": []},
                 "relay": {"urls": []},
+                "enable_local": False,
+                "limits": self._limits,
             }
-            answered(host, request("initialize", {"api_version": 1, "ephemeral": True, "config": config}))
+            profile = (
+                {"data_dir": tempfile.mkdtemp(dir=self._profiles)} if self._profiles else {"ephemeral": True}
+            )
+            answered(host, request("initialize", {"api_version": 1, "config": config, **profile}))
         info = answered(first, request("node.info"))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
         answered(second, request("events.subscribe"))
-        answered(first, request("topic.join", {"topic_id": TOPIC}))
-        second.write(request("topic.join", {"topic_id": TOPIC, "bootstrap": [address]}))
+        answered(first, request("topic.join", self._join))
+        second.write(request("topic.join", {**self._join, "bootstrap": [address]}))
         _read_until(second, b'"state":"joined"')
         return first, second
 
@@ -70,13 +94,13 @@ class SidecarPair:
 class RustPair:
     """Two iroh-gossip nodes (tests/peers/iroh-peer), release build."""
 
-    def __init__(self, binary: Path, homes: tuple[Home, Home] = HERE) -> None:
-        self._binary = str(binary)
+    def __init__(self, binary: Path, homes: tuple[Home, Home] = HERE, *arguments: str) -> None:
+        self._command = [str(binary), *arguments]
         self._homes = homes
 
     def start(self) -> tuple[Host, Host]:
         first, second = (
-            Host(Program([*home.prefix, self._binary, "--bind", f"{home.address}:0"], b""))
+            Host(Program([*home.prefix, *self._command, "--bind", f"{home.address}:0"], b""))
             for home in self._homes
         )
         ready = [json.loads(_read_until(host, b'"ready"')) for host in (first, second)]
@@ -92,54 +116,100 @@ class RustPair:
         return _command("publish", topic_id=TOPIC, payload_b64=payload_b64)
 
 
+class Run(NamedTuple):
+    """What two hosts saw. Pairs of figures are the sender's and the receiver's; CPU time is per message."""
+
+    count: int
+    lost: int
+    causes: Counter[str]  # of the losses, as far as the hosts know: error kinds, "not published", "lagged"
+    gaps: int
+    twice: int
+    p50_ms: float
+    p99_ms: float
+    cpu_us: tuple[float, ...]
+    hosts_cpu_us: float
+    peak_mb: tuple[float, ...]
+
+
 def talk(
     pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: float, late_s: float = LATE_S
 ) -> dict[str, float]:
     """Publish at `rate`; return latency until the other host's event in ms, and CPU of both per message."""
+    run = exchange(pair, rate=rate, size=size, seconds=seconds, late_s=late_s)
+    if run.lost or run.twice:
+        raise RuntimeError(f"{run.count - run.lost + run.twice} of {run.count} messages arrived")
+    return {"p50_ms": run.p50_ms, "p99_ms": run.p99_ms, "cpu_us": sum(run.cpu_us)}
+
+
+def exchange(pair: SidecarPair | RustPair, *, rate: int, size: int, seconds: float, late_s: float) -> Run:
+    """Publish at `rate` and wait up to `late_s` more for what was accepted; losses are only counted."""
     first, second = pair.start()
     with first, second:
         time.sleep(LOADED_S)
-        os.set_blocking(second.stdout, False)
-        os.set_blocking(first.stdout, False)
         padding = os.urandom(size - STAMP_BYTES)
-        count, sent, answered = int(rate * seconds), 0, 0
-        late_ms: list[float] = []
-        rest = b""
-        before = cpu_seconds(first.pid) + cpu_seconds(second.pid)
+        count = int(rate * seconds)
+        sent = answered = refused = heard = gaps = 0
+        causes = Counter[str]()
+        late_ms: dict[int, float] = {}  # by stamp
+        before, own_before = (_cpu_s(first), _cpu_s(second)), time.process_time()
         start = time.monotonic_ns()
 
         def seconds_in() -> float:
             return (time.monotonic_ns() - start) / 1e9
 
-        while len(late_ms) < count and seconds_in() < seconds + late_s:
+        while len(late_ms) + refused < count and seconds_in() < seconds + late_s:
+            requests = []
             while sent < count and seconds_in() >= sent / rate and sent < answered + MAX_UNANSWERED:
                 due = start + int(sent / rate * 1e9)  # the wait for a busy program counts
                 stamp = due.to_bytes(STAMP_BYTES, "big")
-                first.write(pair.publish(base64.b64encode(stamp + padding).decode(), sent))
+                requests.append(pair.publish(base64.b64encode(stamp + padding).decode(), sent))
                 sent += 1
+            first.write(b"".join(requests))
             until = sent / rate - seconds_in() if sent < min(count, answered + MAX_UNANSWERED) else 0.1
             readable, _, _ = select.select([first.stdout, second.stdout], [], [], max(0.0, until))
             if first.stdout in readable:
-                answered += os.read(first.stdout, 1 << 16).count(b"\n")
+                for line in first.read_lines():
+                    answered += 1
+                    if b'"error"' in line:
+                        refused += 1
+                        causes[found[1].decode() if (found := KIND.search(line)) else "error"] += 1
             if second.stdout in readable:
                 now = time.monotonic_ns()
-                *lines, rest = (rest + os.read(second.stdout, 1 << 16)).split(b"\n")
-                late_ms += [(now - stamp) / 1e6 for stamp in _stamps(lines)]
-        spent = cpu_seconds(first.pid) + cpu_seconds(second.pid) - before
-        if len(late_ms) != count:
-            raise RuntimeError(f"{len(late_ms)} of {count} messages arrived")
-    return {
-        "p50_ms": quantile(late_ms, 0.5),
-        "p99_ms": quantile(late_ms, 0.99),
-        "cpu_us": spent / count * 1e6,
-    }
+                for line in second.read_lines():
+                    if (due := _stamp(line)) is not None:
+                        heard += 1
+                        late_ms.setdefault(due, (now - due) / 1e6)
+                    elif b'"topic.gap"' in line:
+                        gaps += 1
+                    elif found := MISSED.search(line):
+                        causes["lagged"] += int(found[1])
+        spent = (_cpu_s(first) - before[0], _cpu_s(second) - before[1])
+        own_spent = time.process_time() - own_before
+        peak_mb = (peak_rss_mb(first.pid), peak_rss_mb(second.pid))
+    if len(late_ms) + refused < count:
+        causes += Counter({"not published": count - answered})
+    latencies = list(late_ms.values()) or [math.inf]
+    return Run(
+        count=count,
+        lost=count - len(late_ms),
+        causes=causes,
+        gaps=gaps,
+        twice=heard - len(late_ms),
+        p50_ms=quantile(latencies, 0.5),
+        p99_ms=quantile(latencies, 0.99),
+        cpu_us=tuple(one / count * 1e6 for one in spent),
+        hosts_cpu_us=own_spent / count * 1e6,
+        peak_mb=peak_mb,
+    )
 
 
-def _stamps(lines: list[bytes]) -> Iterator[int]:
-    for line in lines:
-        _, found, rest = line.partition(PAYLOAD)
-        if found:
-            yield int.from_bytes(base64.b64decode(rest[:12])[:STAMP_BYTES], "big")
+def _cpu_s(host: Host) -> float:
+    return sum(map(cpu_seconds, tree(host.pid)))  # the one-file program works in a child
+
+
+def _stamp(line: bytes) -> int | None:
+    _, found, rest = line.partition(PAYLOAD)
+    return int.from_bytes(base64.b64decode(rest[:12])[:STAMP_BYTES], "big") if found else None
 
 
 def _command(name: str, **fields: Any) -> bytes:

@@ -22,7 +22,7 @@ def test_a_bound_holds_to_the_digit(value: float, word: str) -> None:
     assert (verdict.word, verdict.is_failure) == (word, bool(word))
 
 
-@pytest.mark.parametrize(("value", "word"), [(0.51, ""), (0.5, ""), (0.49, "OVER")])
+@pytest.mark.parametrize(("value", "word"), [(0.51, ""), (0.5, ""), (0.49, "OVER"), (0, "OVER")])
 def test_least_is_the_other_way_round(value: float, word: str) -> None:
     assert judge(Budget("start", "p50_ms", least=0.5), figures(value), {}).word == word
 

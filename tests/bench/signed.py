@@ -1,0 +1,169 @@
+"""`make bench-signed`: what signatures and history cost from host to host, and the highest signed rate.
+
+    make bench-signed [ARGS="--seconds 10 --turns 3 --only unsigned signed"]
+
+Each variant is a new pair of processes on loopback that carries 1,000 messages of 256 B a second without a
+pause, so that caches fill as they do in use. `rust` is a pair of native iroh-gossip nodes that sign and
+verify the same envelope. `rate` searches for the highest signed rate. KUKURI_SIDECAR_BIN selects another
+program. Linux.
+"""
+
+import argparse
+import os
+import shlex
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+from pathlib import Path
+
+from compare import ROOT, machine, rust_peer
+from rows import Row, median, stolen_s
+from talk import HERE, Run, RustPair, SidecarPair, exchange
+
+from peers.sidecar import command
+
+PARTS = ("unsigned", "signed", "history", "rust", "rate")
+RATE = 1_000
+MESSAGE_BYTES = 256
+SECONDS = 60.0
+LATE_S = 25.0  # a missing message is repaired or reported by then
+PROFILES = ROOT / ".cache" / "bench"  # the system's temporary folder may be in memory
+
+MAX_P99_MS = 10
+MAX_RSS_MB = 100
+MAX_CPU_RATIOS = {"unsigned": 1.5, "rust": 2.0}
+
+RATE_AIM = 5_000
+RATE_RESOLUTION = 500
+STEP_S = 5.0
+STEP_TRIES = 2  # one pause of the machine must not end the search
+ON_TIME_MS = 100  # the design's bound on delivery
+NO_LIMITS = {"publish_per_s": 100_000, "messages_per_s_per_peer": 1_000_000, "bytes_per_s_per_peer": 1 << 30}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="of each variant in each turn")
+    parser.add_argument("--turns", type=int, default=1, help="more turns make the CPU ratios steadier")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
+    parser.add_argument("--source", action="store_true", help="run from source, not the frozen program")
+    options = parser.parse_args()
+    if options.seconds * RATE < 1 or options.turns < 1:
+        parser.error("--seconds and --turns must allow at least one message")
+    program = command(frozen=not options.source)
+    print(machine(), shlex.join(program), sep="\n")
+    print(f"{RATE:,}/s x {MESSAGE_BYTES} B for {options.seconds:g} s, turns: {options.turns}", flush=True)
+    stolen = stolen_s()
+    for row in measure(program, options.only, options.seconds, options.turns):
+        print(row, flush=True)
+    print(f"load {os.getloadavg()[0]:.1f}, {stolen_s() - stolen:.1f} s stolen by other machines")
+
+
+def measure(
+    program: Sequence[str], parts: Collection[str] = PARTS, seconds: float = SECONDS, turns: int = 1
+) -> Iterator[Row]:
+    """Run the chosen parts; yields one row per figure."""
+    binary, arguments = Path(program[0]), program[1:]
+    PROFILES.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=PROFILES) as profiles:
+        with_history = {"mode": "signed", "history": {}}
+        pairs: dict[str, SidecarPair | RustPair] = {
+            "unsigned": SidecarPair(binary, HERE, *arguments, join={"mode": "raw"}),
+            "signed": SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}),
+            "history": SidecarPair(binary, HERE, *arguments, join=with_history, profiles=Path(profiles)),
+        }
+        if rust := rust_peer():
+            pairs["rust"] = RustPair(rust, HERE, "--signed")
+        elif "rust" in parts:
+            yield Row("rust", "not measured: run tests/peers/build_rust_peers.sh --release")
+        runs: dict[str, list[Run]] = {name: [] for name in pairs if name in parts}
+        for _ in range(turns):
+            for name, own in runs.items():
+                own.append(
+                    exchange(pairs[name], rate=RATE, size=MESSAGE_BYTES, seconds=seconds, late_s=LATE_S)
+                )
+    for name in runs:
+        yield from _rows(name, runs)
+    if "rate" in parts:
+        pair = SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}, limits=NO_LIMITS)
+        rate = highest_rate(lambda rate: _carries(pair, rate, min(seconds, STEP_S)))
+        value = f"{rate:,}/s" if rate else f"below {RATE_RESOLUTION}/s"
+        aim = f"aim >= {RATE_AIM:,}"
+        yield Row("signed: highest rate without loss", value, aim, rate >= RATE_AIM, {"per_s": rate})
+
+
+def highest_rate(carries: Callable[[int], bool]) -> int:
+    """Double the rate until it fails, then bisect; 0 if none is carried."""
+    good, bad = 0, RATE
+    while carries(bad):
+        good, bad = bad, 2 * bad
+    while bad - good > RATE_RESOLUTION:
+        middle = (good + bad) // 2
+        good, bad = (middle, bad) if carries(middle) else (good, middle)
+    return good
+
+
+def _carries(pair: SidecarPair, rate: int, seconds: float) -> bool:
+    """Latency counts from when a message was due, so a publisher that falls behind fails too."""
+    for _ in range(STEP_TRIES):
+        run = exchange(pair, rate=rate, size=MESSAGE_BYTES, seconds=seconds, late_s=1.0)
+        print(f"  at {rate:,}/s: lost {_losses([run])}, p99 {run.p99_ms:.1f} ms", flush=True)
+        if not run.lost and run.p99_ms <= ON_TIME_MS:
+            return True
+    return False
+
+
+def _rows(name: str, runs: dict[str, list[Run]]) -> Iterator[Row]:
+    """Losses are summed over the turns, memory is their maximum, and the rest their median."""
+    own = runs[name]
+    has_goals = name in ("signed", "history")
+
+    def row(what: str, value: str, goal: str = "", is_reached: bool = True, **figures: float) -> Row:
+        verdict = (goal, is_reached) if has_goals and goal else ("", None)
+        return Row(f"{name}, {RATE:,}/s x {MESSAGE_BYTES} B: {what}", value, *verdict, dict(figures))
+
+    lost, count = sum(run.lost for run in own), sum(run.count for run in own)
+    yield row(
+        "delivery", f"lost {_losses(own)}", "none lost", not lost, heard_percent=100 * (count - lost) / count
+    )
+    gaps, twice = sum(run.gaps for run in own), sum(run.twice for run in own)
+    yield row("gaps, duplicates", f"{gaps:,}, {twice:,}", "0, 0", not gaps and not twice)
+    p50, p99 = median(run.p50_ms for run in own), median(run.p99_ms for run in own)
+    note = " (of those heard)" if lost else ""
+    yield row("p50, ms", f"{p50:.2f}{note}", p50_ms=p50)
+    yield row("p99, ms", f"{p99:.2f}{note}", f"<= {MAX_P99_MS}", not lost and p99 <= MAX_P99_MS, p99_ms=p99)
+    sender, receiver = (max(run.peak_mb[side] for run in own) for side in (0, 1))
+    peak = max(sender, receiver)
+    value = f"sender {sender:.1f}, receiver {receiver:.1f}"
+    yield row("peak RSS, MB", value, f"< {MAX_RSS_MB}", peak < MAX_RSS_MB, rss_mb=peak)
+    sender, receiver = (median(run.cpu_us[side] for run in own) for side in (0, 1))
+    hosts = median(run.hosts_cpu_us for run in own)
+    value = f"{sender + receiver:.0f} = sender {sender:.0f} + receiver {receiver:.0f}; hosts {hosts:.0f}"
+    yield row("CPU us/message", value, cpu_us=sender + receiver)
+    for other, most in MAX_CPU_RATIOS.items():
+        if not has_goals:
+            break
+        if other not in runs:
+            yield row(f"CPU / {other}", "nothing beside")
+            continue
+        goal = f"{'aim ' if other == 'rust' else ''}<= {most:g}"
+        if lost or any(run.lost for run in runs[other]):  # a lost message costs less than a delivered one
+            yield row(f"CPU / {other}", "not comparable: messages were lost", goal, False)
+            continue
+        ratios = sorted(sum(a.cpu_us) / sum(b.cpu_us) for a, b in zip(own, runs[other], strict=True))
+        ratio = median(ratios)
+        spread = f" ({ratios[0]:.2f}-{ratios[-1]:.2f}, n={len(ratios)})" if len(ratios) > 1 else ""
+        yield row(f"CPU / {other}", f"{ratio:.2f}{spread}", goal, ratio <= most, ratio=ratio)
+
+
+def _losses(runs: list[Run]) -> str:
+    causes = sum((run.causes for run in runs), Counter[str]())
+    named = ", ".join(f"{count:,} {cause}" for cause, count in causes.items())
+    total = f"{sum(run.lost for run in runs):,} of {sum(run.count for run in runs):,}"
+    return f"{total} ({named})" if named else total
+
+
+if __name__ == "__main__":
+    main()
