@@ -84,13 +84,14 @@ async def rust_peer(
     relay_only: bool = False,
     relay_certificate: str | None = None,
     quiet: bool = False,
+    signed: bool = False,
     rust_log: str = "warn",
     prefix: Sequence[str] = (),
 ) -> AsyncIterator["RustPeer"]:
     """Start a peer, with `prefix` before its command, and wait until its socket is bound.
 
     `relay_certificate` is the certificate of a relay that also reports public addresses. A `quiet` peer
-    reports no messages.
+    reports no messages. A `signed` peer signs and verifies them as a sidecar does.
 
     It publishes its addresses at the pkarr relay `publish` and looks peers up at `pkarr` and `dns`
     (`ip:port/origin`); without any of them it knows only the addresses it is given. It is reachable at
@@ -116,7 +117,8 @@ async def rust_peer(
             command += [name, value]
     if mdns:
         command.append("--mdns")
-    command += [f"--{name}" for name, is_on in (("relay-only", relay_only), ("quiet", quiet)) if is_on]
+    flags = {"--relay-only": relay_only, "--quiet": quiet, "--signed": signed}
+    command += [flag for flag, is_on in flags.items() if is_on]
     async with running(command, rust_log) as peer:
         yield peer
 

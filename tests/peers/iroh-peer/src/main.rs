@@ -7,13 +7,15 @@
 //! DNS server to look up peers. `--relay URL` sets the home relay; `ready` then waits for it, and `--relay-only` disables
 //! UDP. `--relay-certificate HEX` is the relay's certificate for QUIC address discovery.
 //! `--quiet` counts messages without printing them, for tests with many nodes.
+//! `--signed` signs every message and verifies those of others, in the sidecar's envelope; a bad one is an `invalid` event.
 //! First line out: `{"event":"ready","endpoint_id","addresses","ticket","pid","max_message_size"}`.
 //! Commands: `commands::Command`, each with an optional `id` that its `ok` or `error` carries.
-//! Events: `ready ok error neighbor_up neighbor_down received lagged left connection_up connection_down`, each with
+//! Events: `ready ok error neighbor_up neighbor_down received invalid lagged left connection_up connection_down`, each with
 //! `ts_us` (Unix time). Ends at EOF on stdin or `quit`; `RUST_LOG` selects what is logged to stderr.
 
 mod commands;
 mod connections;
+mod envelope;
 mod node;
 mod output;
 mod payload;
@@ -100,6 +102,7 @@ fn read_options(mut args: impl Iterator<Item = String>) -> Result<Options> {
         relay_only: false,
         relay_certificate: None,
         quiet: false,
+        signed: false,
     };
     while let Some(name) = args.next() {
         let mut value = || args.next().with_context(|| format!("{name} needs a value"));
@@ -128,6 +131,7 @@ fn read_options(mut args: impl Iterator<Item = String>) -> Result<Options> {
             "--mdns" => options.mdns = true,
             "--relay" => options.relay = Some(value()?),
             "--relay-only" => options.relay_only = true,
+            "--signed" => options.signed = true,
             "--quiet" => options.quiet = true,
             "--relay-certificate" => {
                 options.relay_certificate = Some(HEXLOWER.decode(value()?.as_bytes())?);

@@ -67,6 +67,8 @@ pub struct Options {
     pub relay_certificate: Option<Vec<u8>>,
     /// Print no messages.
     pub quiet: bool,
+    /// Sign and verify every message.
+    pub signed: bool,
 }
 
 pub struct Node {
@@ -77,12 +79,14 @@ pub struct Node {
     topics: BTreeMap<TopicId, Topic>,
     output: Output,
     is_quiet: bool,
+    signing_key: Option<SecretKey>,
 }
 
 impl Node {
     /// Bind one socket. Relays, port mapping and address lookup are off, except for gossip's own lookup, the given
     /// addresses and the options.
     pub async fn start(options: Options, output: Output) -> Result<Self> {
+        let signing_key = options.signed.then(|| options.secret_key.clone());
         let lookup = MemoryLookup::new();
         let connections = Connections::new(output.clone());
         let mut builder = Endpoint::builder(presets::Minimal)
@@ -157,6 +161,7 @@ impl Node {
             topics: BTreeMap::new(),
             output,
             is_quiet: options.quiet,
+            signing_key,
         })
     }
 
@@ -311,7 +316,8 @@ impl Node {
         let topic = timeout(ACTOR_TIMEOUT, self.gossip.subscribe(topic_id, peers))
             .await
             .context("gossip does not answer")??;
-        let topic = Topic::start(topic_id, topic, self.output.clone(), self.is_quiet);
+        let key = self.signing_key.clone();
+        let topic = Topic::start(topic_id, topic, self.output.clone(), self.is_quiet, key);
         self.topics.insert(topic_id, topic);
         Ok(json!({"created": true}))
     }

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use data_encoding::BASE64;
-use iroh::EndpointId;
+use iroh::{EndpointId, SecretKey};
 use iroh_gossip::{
     TopicId,
     api::{ApiError, Event, GossipReceiver, GossipSender, GossipTopic},
@@ -25,7 +25,12 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::{commands::Scope, output::Output, payload::payload};
+use crate::{
+    commands::Scope,
+    envelope::{Signer, Verifier},
+    output::Output,
+    payload::payload,
+};
 
 /// A subscription and its two tasks. Gossip leaves the topic when both tasks are gone.
 pub struct Topic {
@@ -59,13 +64,24 @@ struct Shared {
     received: AtomicU64,
     published: AtomicU64,
     lagged: AtomicU64,
+    signer: Option<Mutex<Signer>>,
 }
 
 impl Topic {
-    pub fn start(id: TopicId, topic: GossipTopic, output: Output, is_quiet: bool) -> Self {
+    /// With a `signing_key` all messages are signed and verified.
+    pub fn start(
+        id: TopicId,
+        topic: GossipTopic,
+        output: Output,
+        is_quiet: bool,
+        signing_key: Option<SecretKey>,
+    ) -> Self {
         let (sender, receiver) = topic.split();
         let (jobs, queue) = unbounded_channel();
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared {
+            signer: signing_key.map(|key| Mutex::new(Signer::new(key, id))),
+            ..Shared::default()
+        });
         let tasks = [
             tokio::spawn(report(
                 id,
@@ -125,6 +141,7 @@ async fn report(
     is_quiet: bool,
 ) {
     let topic_id = id.to_string();
+    let mut verifier = shared.signer.is_some().then(|| Verifier::new(id));
     while let Some(event) = receiver.next().await {
         match event {
             Ok(Event::NeighborUp(peer)) => {
@@ -142,6 +159,17 @@ async fn report(
                 );
             }
             Ok(Event::Received(message)) => {
+                let content = match verifier.as_mut().map(|one| one.open(&message.content)) {
+                    None => &message.content[..],
+                    Some(Ok(payload)) => payload,
+                    Some(Err(error)) => {
+                        output.event(
+                            "invalid",
+                            json!({"topic_id": topic_id, "message": error.to_string()}),
+                        );
+                        continue;
+                    }
+                };
                 shared.received.fetch_add(1, Ordering::Relaxed);
                 if is_quiet {
                     continue;
@@ -154,7 +182,7 @@ async fn report(
                     "received",
                     json!({
                         "topic_id": topic_id,
-                        "payload_b64": BASE64.encode(&message.content),
+                        "payload_b64": BASE64.encode(content),
                         "delivered_from": message.delivered_from.to_string(),
                         "scope": scope,
                         "round": round,
@@ -221,6 +249,10 @@ async fn send(
     scope: Scope,
     content: Bytes,
 ) -> Result<u64, ApiError> {
+    let content = match &shared.signer {
+        Some(signer) => signer.lock().expect("not poisoned").seal(&content),
+        None => content,
+    };
     match scope {
         Scope::Swarm => sender.broadcast(content).await?,
         Scope::Neighbors => sender.broadcast_neighbors(content).await?,
