@@ -28,6 +28,7 @@ UNITS = ("_s", "_ms", "_us", "_chars")
 
 OF_ONE = """
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
+    proto.history.limits.MAX_HOLES node.storage.profile.MAX_BACKUPS
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES
     net.udp.MAX_DATAGRAM_BYTES net.udp.MAX_RUN_BYTES net.udp.MAX_SEGMENTS net.upnp.MAX_PORTS

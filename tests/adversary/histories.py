@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from adversary.gang import RNG, Gang, Intruder, Target, shown
 from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES, HISTORY_STREAM
+from kukuri_sidecar.proto.history.limits import AHEAD_MS
 from kukuri_sidecar.wire.capabilities import OURS, Capability, control_body
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import FrameReader, Neighbor, Priority, frame
@@ -81,7 +82,7 @@ def _pages(request: HistoryRequest, lie: str) -> Iterator[list[bytes]]:
     """Yield the envelopes of each page of an answer that breaks exactly one rule."""
     secret = SecretKey(RNG.randbytes(32))
     # Valid messages are dated before the honest ones, which a full history would otherwise evict.
-    earlier_ms = request.until_ms - HOUR_MS
+    earlier_ms = request.until_ms - AHEAD_MS - HOUR_MS
 
     def signed(payload: bytes, ts_ms: int = earlier_ms, seq: int = 1, topic: TopicId = KEPT_TOPIC) -> bytes:
         return seal(secret, topic, payload, ts_ms=ts_ms, session=1, seq=seq)
@@ -96,7 +97,7 @@ def _pages(request: HistoryRequest, lie: str) -> Iterator[list[bytes]]:
         case "future":
             yield [signed(FALSE, request.until_ms + 1)]
         case "expired":
-            yield [signed(FALSE, request.until_ms - 25 * HOUR_MS)]
+            yield [signed(FALSE, earlier_ms - 24 * HOUR_MS)]
         case "reordered":
             yield [signed(VALID)]
             yield [signed(FALSE, seq=2)]

@@ -330,6 +330,7 @@ async def test_shutdown_reports_what_it_did() -> None:
             "left_topics": 2,
             "closed_connections": 1,
             "unsent_messages": 3,
+            "storage_error": None,
         }
         assert await ended(host) == 0
 

@@ -6,7 +6,6 @@ import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
-from random import Random
 from unittest.mock import Mock
 
 import pytest
@@ -19,8 +18,7 @@ from kukuri_sidecar.node.history.database import HistoryDatabase
 from kukuri_sidecar.node.persistence.memory import Memory
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.node.storage.identity import from_profile
-from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.salvage_sqlite import salvage_rows
+from kukuri_sidecar.node.storage.profile import MAX_BACKUPS, Profile
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import sign_packet
 
@@ -103,7 +101,7 @@ def test_a_key_that_is_not_utf8_is_refused_as_damaged(profile: Profile) -> None:
         from_profile(profile)
 
 
-def test_every_backup_is_kept_even_of_a_file_that_was_never_loaded(profile: Profile) -> None:
+def test_backups_are_kept_even_of_a_file_that_was_never_loaded(profile: Profile) -> None:
     backups = {
         "topics.json.corrupt": b"{",
         "topics.json.2.corrupt": TOPICS[:-9],
@@ -113,6 +111,11 @@ def test_every_backup_is_kept_even_of_a_file_that_was_never_loaded(profile: Prof
         profile.write("topics.json", data)
         Memory(profile).save_topics([])
     assert {name: profile.read(name) for name in backups} == backups
+    for data in (b"[", TOPICS[:-8]):
+        profile.write("topics.json", data)
+        Memory(profile).save_topics([])
+        found = {file.name: file.read_bytes() for file in profile.path.glob("*.corrupt")}
+        assert found == backups | {f"topics.json.{MAX_BACKUPS}.corrupt": data}
 
 
 @pytest.mark.parametrize("data", [b"{", TOPICS[:-9]], ids=["whole", "entry"])
@@ -154,24 +157,27 @@ DATABASE_DAMAGE: dict[str, Damage] = {
     "cut short": lambda data: data[:-PAGE],
     "one value": lambda data: data.replace(b"<030>", b"<03x>"),
 }
+# After these, SQLite cannot find the table, or the root of its tree.
+UNREADABLE = [DATABASE_DAMAGE[name] for name in ("header", "schema", "root page")]
 each_damage = pytest.mark.parametrize("damage", DATABASE_DAMAGE.values(), ids=DATABASE_DAMAGE)
 
 
 @each_damage
-def test_a_history_keeps_every_message_whose_bytes_are_intact(profile: Profile, damage: Damage) -> None:
+def test_a_history_keeps_the_messages_that_sqlite_can_reach(profile: Profile, damage: Damage) -> None:
     rows = {b"%d" % number: text(number) for number in range(60)}
     assert HistoryDatabase(profile, "history").save(rows)
     profile.write("history", data := damage(profile.read("history")))
-    intact = {position: content for position, content in rows.items() if content in data}
-    assert len(intact) > 45
     first, second = HistoryDatabase(profile, "history"), HistoryDatabase(profile, "history")
-    assert first.load() == second.load() == intact
+    intact = first.load()
+    assert intact == second.load()
+    assert intact.items() <= rows.items()
+    assert len(intact) > 45 or damage in UNREADABLE
     assert f"{len(intact)} intact messages" in first.warning
     assert (second.warning, profile.read("history.corrupt")) == (None, data)
 
 
 @each_damage
-def test_a_store_keeps_every_record_whose_bytes_are_intact(
+def test_a_store_keeps_the_records_that_sqlite_can_reach(
     tmp_path: Path, damage: Damage, caplog: pytest.LogCaptureFixture
 ) -> None:
     path = tmp_path / "store"
@@ -182,9 +188,9 @@ def test_a_store_keeps_every_record_whose_bytes_are_intact(
         database.executescript("PRAGMA secure_delete = ON; VACUUM")
     path.write_bytes(data := damage(path.read_bytes()))
     with closing(PacketStore(path, wall_ms)) as store:
-        assert [store.get(one.public_key) for one in packets] == [
-            one if one.dns in data else None for one in packets
-        ]
+        found = [packet for one in packets if (packet := store.get(one.public_key))]
+        assert found == [one for one in packets if one in found]
+        assert len(found) > 45 or damage in UNREADABLE
         assert all(map(store.put, packets))
         assert len(store) == len(packets)
     assert ["damaged" in message for message in caplog.messages] == [True]
@@ -193,15 +199,3 @@ def test_a_store_keeps_every_record_whose_bytes_are_intact(
             assert database.execute("SELECT substr(dns, 1, 5) FROM damaged").fetchall() == [(b"<03x>",)]
     else:
         assert (tmp_path / "store.corrupt").read_bytes() == data
-
-
-@pytest.mark.parametrize("kind", ["", "WITHOUT ROWID"])
-def test_salvage_reads_what_sqlite_wrote_around_the_overflow_bounds(
-    tmp_path: Path, rng: Random, kind: str
-) -> None:
-    sizes = [0, 1, *range(985, 1005), *range(4045, 4065), *range(5080, 5100), *range(8140, 8160), 70_000]
-    rows = [(size, rng.randbytes(size)) for size in sizes]
-    with closing(sqlite3.connect(tmp_path / "file")) as database, database:
-        database.execute(f"CREATE TABLE t (size PRIMARY KEY, content) {kind}")
-        database.executemany("INSERT INTO t VALUES (?, ?)", rows)
-    assert set(rows) <= set(salvage_rows(tmp_path / "file"))

@@ -124,7 +124,9 @@ async def test_a_relay_restarts_with_a_damaged_store(tmp_path: Path) -> None:
     packets = [sign_endpoint_data(SecretKey(byte * 32), EndpointData(), 5) for byte in (b"a", b"b")]
     with closing(PacketStore(file, wall_ms)) as store:
         assert all(map(store.put, packets))
-    file.write_bytes(data := bytes(100) + file.read_bytes()[100:].replace(packets[0].signature, bytes(64)))
+    file.write_bytes(
+        data := file.read_bytes().replace(packets[0].signature, bytes(64)).replace(b"signature", b"signaturx")
+    )
     async with serving("pkarr-relay", "--store", str(file), command=command()) as relay:
         (address,) = relay.line["addresses"]
         statuses = [await anyio.to_thread.run_sync(status_of, address, one.public_key) for one in packets]

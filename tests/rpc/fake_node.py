@@ -222,7 +222,9 @@ class Node:
             with anyio.CancelScope(shield=True):
                 await anyio.sleep(60)
         left = len(self.topics.joined)
-        return SimpleNamespace(graceful=True, left_topics=left, closed_connections=1, unsent_messages=0)
+        return SimpleNamespace(
+            graceful=True, left_topics=left, closed_connections=1, unsent_messages=0, storage_error=None
+        )
 
 
 def install() -> None:

@@ -104,6 +104,7 @@ def test_shutdown_reports_and_ends_with_0() -> None:
             "left_topics": 1,
             "closed_connections": 1,
             "unsent_messages": 0,
+            "storage_error": None,
         }
         assert host.drain() == []
         assert host.wait() == 0

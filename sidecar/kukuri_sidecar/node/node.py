@@ -30,6 +30,7 @@ from kukuri_sidecar.node.rendezvous.local_network import LocalNetworkRendezvous
 from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.startup import NodeOptions, begin, open_profile
+from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.node.transport import Transport
 
@@ -41,6 +42,7 @@ class ShutdownReport(Struct, frozen=True):
     left_topics: int
     closed_connections: int
     unsent_messages: int
+    storage_error: str | None  # Why the profile lacks some of the node's state, and the remedy.
 
 
 class Node:
@@ -73,7 +75,9 @@ class Node:
         peers.dial_with(self.discovery, local.addresses, self.udp.explain)
         self.rendezvous = add(Rendezvous(context, local, dht, providers, nearby, peers))
         self.topics = topics = Topics(context, peers, local.peer_data, endpoint.carried, self.rendezvous)
-        self.history = add(History(context, topics, peers.reputation, state.profile, state.topics))
+        self.history = add(
+            History(context, topics, peers.reputation, state.profile, state.topics, peers.hellos.ahead_s)
+        )
         add(topics)
         self.direct = add(DirectMessages(context, peers, topics.swarm))
         add(PortMapping(context, endpoint, local))
@@ -120,6 +124,12 @@ class Node:
         queued_by_topic, connections = self.topics.queued_messages, list(self.endpoint.connections)
         for service in reversed(self.context.services):
             await service.stop(deadline)
+        trouble = self.profile.worst_trouble() if self.profile else None
+        storage_error = trouble.value if trouble and trouble is not Trouble.BYPASSED else None
         return ShutdownReport(
-            self.topics.is_flushed, len(queued_by_topic), len(connections), sum(queued_by_topic)
+            self.topics.is_flushed,
+            len(queued_by_topic),
+            len(connections),
+            sum(queued_by_topic),
+            storage_error,
         )

@@ -15,11 +15,14 @@ from kukuri_sidecar.figures import Component, Components
 from kukuri_sidecar.node.config.fields import Config, RelayConfig
 from kukuri_sidecar.node.diagnostics.advice import ADVICE
 from kukuri_sidecar.node.diagnostics.checks import (
+    ALWAYS_MEET_S,
     CHECKS,
     MAX_PEER_SKEW_S,
     MAX_SKEW_S,
     MIN_FREE_BYTES,
+    NEVER_MEET_S,
     by_cause,
+    clock_skew,
 )
 from kukuri_sidecar.node.diagnostics.findings import (
     BootstrapPeer,
@@ -38,6 +41,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.info import TopicStatus
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_S, epochs_at
 
 FINE = Component(state="ok", since_ms=0, detail="fine", last_error=None)
 GOOD, SILENT = Reach.ANSWERED, Reach.SILENT
@@ -205,3 +209,20 @@ def test_every_advice_is_given_by_some_case() -> None:
 
 def test_the_contract_names_the_same_checks() -> None:
     assert [check.id for check in CHECKS] == [*get_args(common_types.CheckId)]
+
+
+@pytest.mark.parametrize(
+    ("skew_s", "ending"),
+    [
+        (MAX_SKEW_S, "1 peer"),
+        (MAX_SKEW_S + 1, "the scheme tracker"),
+        (ALWAYS_MEET_S - 1, "the scheme tracker"),
+        (-ALWAYS_MEET_S, "only at some hours"),
+        (NEVER_MEET_S - 2, "only at some hours"),
+        (NEVER_MEET_S, "cannot meet by name through the DHT"),
+    ],
+)
+def test_the_clock_check_says_whether_members_meet_by_name(skew_s: float, ending: str) -> None:
+    assert clock_skew(found({"ahead_of_peers_s": (skew_s,)}, relays=())).evidence.endswith(ending)
+    shared = {bool({*epochs_at(at)} & {*epochs_at(at + abs(skew_s))}) for at in range(EPOCH_S, 2 * EPOCH_S)}
+    assert shared == ({False} if "cannot" in ending else {True, False} if "hours" in ending else {True})

@@ -10,7 +10,7 @@ from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.exchange import REFRESH_S, HistoryExchange
 from kukuri_sidecar.proto.history.fetch import PATIENCE_S
-from kukuri_sidecar.wire.envelope import seal
+from kukuri_sidecar.wire.envelope import parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.history import HistoryPage, decode_history
@@ -67,7 +67,8 @@ async def test_history_travels_on_to_members_that_asked_too_early(village: Villa
 
 async def test_what_gossip_lost_is_fetched_in_the_end(village: Village) -> None:
     a, b, _ = await village.talkers(0)
-    a.history._open[TOPIC].record(seal(a.secret, TOPIC, b"lost", ts_ms=a.wall_ms(), session=1, seq=1))
+    content = seal(a.secret, TOPIC, b"lost", ts_ms=a.wall_ms(), session=1, seq=1)
+    a.history._open[TOPIC].record(content, parse_envelope(content))
     await anyio.sleep(REFRESH_S)
     assert b.received == [b"lost"]
 
@@ -126,7 +127,7 @@ async def test_ten_simultaneous_offers_deliver_each_message_once(village: Villag
     await until(lambda: all(one.kept == said for one in village.started), 60)
     # Gossip keeps fewer than ten neighbours by default, so the state machine is driven directly.
     now, wall_ms = anyio.current_time(), a.wall_ms()
-    late = HistoryExchange(TOPIC, Archive(DAY, 0), a.context.rng, 0, 4096)
+    late = HistoryExchange(TOPIC, Archive(DAY), a.context.rng, 4096)
     archives = {one.id: one.history.archive(TOPIC) for one in village.started}
     for peer in archives:
         late.neighbor_up(peer, now)

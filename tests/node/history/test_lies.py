@@ -68,8 +68,10 @@ async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int)
     await until(lambda: bool(victim.sent))
     await victim.enter(honest, limits=None)
     await anyio.sleep(10)
-    assert victim.kept == said
-    assert victim.received == [b"by the liar"] * valid + said[::-1]
+    # A liar's valid messages keep their fair share of a full history.
+    assert victim.kept == [b"by the liar"] * min(valid, MOST // 2) + said[min(valid, MOST // 2) :]
+    assert victim.received[:valid] == [b"by the liar"] * valid
+    assert victim.received[valid:] == said[::-1][: MOST - min(valid, MOST // 2) + 1]
     ban = victim.peers.reputation.of(liar.id).ban
     assert (ban and ban.reason) == (None if lie == "silent" else Fault.FALSE_HISTORY)
     assert victim.peers.reputation.of(honest.id).faults == {}

@@ -26,6 +26,7 @@ from kukuri_sidecar.node.insight.health import (
     HealthWatch,
 )
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
+from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.proto.tally import Tally
 
 NOTHING = Facts(online=Online.LOCAL_ONLY, topics=TopicHealth(0, 0, 0, 0), connected=0, max_peers=50)
@@ -40,7 +41,7 @@ STATES: dict[str, set[State]] = {
     "peers": {"idle", "starting", "ok", "degraded", "failed"},
     "topics": {"idle", "starting", "ok", "degraded", "failed"},
     "messages": {"idle", "ok", "degraded"},
-    "storage": {"disabled", "idle", "ok", "failed"},
+    "storage": {"degraded", "disabled", "idle", "ok", "failed"},
     "rpc": {"ok", "degraded", "failed"},
 }
 _reached: dict[str, set[State]] = defaultdict(set)
@@ -293,7 +294,11 @@ def test_storage() -> None:
     assert node.state("storage") == "idle"
     node.become(writes=1)
     assert node.state("storage") == "ok"
-    node.become(SETTLE_S, write_error="storage_error")
+    node.become(backups=1)
+    assert "damaged" in node.health.components["storage"].verdict.detail
+    node.become(SETTLE_S, trouble=Trouble.BYPASSED)
+    assert node.state("storage") == "degraded"
+    node.become(SETTLE_S, trouble=Trouble.FULL)
     assert node.state("storage") == "failed"
 
 
@@ -324,7 +329,7 @@ def test_a_component_on_the_border_does_not_flicker() -> None:
 def test_a_state_began_when_it_began_not_when_it_was_shown() -> None:
     node = Node()
     node.become(10.0)
-    node.become(SETTLE_S - 1, write_error="storage_error", has_profile=True)
+    node.become(SETTLE_S - 1, trouble=Trouble.FULL, has_profile=True)
     assert node.state("storage") == "disabled"
     began = node.now - (SETTLE_S - 1)
     node.become(100.0)
@@ -335,9 +340,9 @@ def test_a_state_began_when_it_began_not_when_it_was_shown() -> None:
 
 def test_better_is_told_at_once_and_only_once() -> None:
     node = Node()
-    node.become(SETTLE_S, write_error="storage_error", has_profile=True)
+    node.become(SETTLE_S, trouble=Trouble.FULL, has_profile=True)
     node.changes.clear()
-    node.become(50.0, write_error=None, writes=1)
+    node.become(50.0, trouble=None, writes=1)
     assert [changes.components for _, changes in node.changes] == [{"storage": "ok"}]
     assert node.health.overall == "ok"
 

@@ -10,10 +10,12 @@ ADVICE = {
     "in its firewall, or use another network.",
     "captive_portal": "The network answers in place of the servers: it wants a login, or a proxy looks into "
     "connections. Open any web page in a browser and sign in.",
-    "clock_wrong": "The clock of this machine is wrong: records and signatures of others look too old or too "
-    "new. Switch automatic time on.",
-    "clocks_differ": "The clocks of this machine and of a peer differ, so signed messages between them are "
-    "refused. Switch automatic time on, on both machines.",
+    "clock_wrong": "The clock of this machine is wrong. That can keep it from finding members by a topic's "
+    "name, and older sidecars may refuse its signed messages. Switch automatic time on; an invitation with a "
+    "peer's address works meanwhile.",
+    "clocks_differ": "The clocks of this machine and of a peer differ. That can keep them from meeting by a "
+    "topic's name, and an older sidecar may refuse signed messages. Switch automatic time on, on both "
+    "machines.",
     "identity_copied": "If this profile folder or its key was copied to another machine, each copy gets only "
     "some of the messages. End one of them, or give it a new profile folder.",
     "peer_identity_copied": "A peer runs twice with one identity, and each copy gets only some of the "

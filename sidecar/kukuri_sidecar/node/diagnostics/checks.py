@@ -25,15 +25,17 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.node.diagnostics.findings import Found, Reach, Snapshot, best
 from kukuri_sidecar.node.states import TopicState
-from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
+from kukuri_sidecar.wire.rendezvous_key import EPOCH_OVERLAP_S, EPOCH_S
 
 Status = Literal["ok", "warn", "fail", "skipped"]
 
-# Tolerated clock skew between us and a server. The limit must be below 120 s, the age at which signed gossip
-# messages expire. It must also be well above the 1 s resolution of the HTTP Date header.
+# Tolerated clock skew between us and a server: the keys of the rendezvous scheme `tracker` change every
+# minute. It must be well above the 1 s resolution of the HTTP Date header.
 MAX_SKEW_S = 60.0
-# Tolerated clock skew. A peer rejects our signed messages if our clock is ahead by more than this.
-MAX_PEER_SKEW_S = MAX_AHEAD_MS / 1000
+# Tolerated clock skew. A released sidecar rejects our signed messages if our clock is ahead by more.
+MAX_PEER_SKEW_S = 30.0
+# Members that search by name in the DHT always share a key below the first skew, and never from the second.
+ALWAYS_MEET_S, NEVER_MEET_S = 2 * EPOCH_OVERLAP_S, EPOCH_S + 2 * EPOCH_OVERLAP_S
 # If this many remote hosts do not answer our probes, we report a problem with the local network. Unrelated
 # hosts are rarely down at the same time.
 MIN_SILENT_HOSTS = 2
@@ -110,10 +112,12 @@ def clock_skew(found: Found) -> CheckVerdict:
     asked = _count(len(peers), "peer")
     if not skews:
         return CheckVerdict("ok", f"within {MAX_PEER_SKEW_S:.0f} s of the time reported by {asked}")
-    evidence = f"{sorted(skews)[len(skews) // 2]:.0f} s {way} the time reported by {len(skews)} of {asked}"
+    skew_s = sorted(skews)[len(skews) // 2]
+    evidence = f"{skew_s:.0f} s {way} the time reported by {len(skews)} of {asked}"
     if by_servers.status == "ok":
-        return CheckVerdict("warn", f"{evidence}, but {by_servers.evidence}", "clocks_differ")
-    if len(skews) > max(1, len(peers) / 2):
+        evidence += f", but {by_servers.evidence}"
+    evidence += _meeting_by_name(skew_s)
+    if by_servers.status != "ok" and len(skews) > max(1, len(peers) / 2):
         return CheckVerdict("fail", evidence, "clock_wrong")
     return CheckVerdict("warn", evidence, "clocks_differ")
 
@@ -123,12 +127,25 @@ def _clock_by_servers(found: Found) -> CheckVerdict:
         return CheckVerdict("fail", "the certificate of a server is not valid at this time", "clock_wrong")
     ahead = [relay.ahead_s for relay in found.relays or () if relay.ahead_s is not None]
     if not ahead or _is_failing(captive_portal(found)):
-        return _skipped("no server told its time")
+        hint = f"; members whose clocks differ by {ALWAYS_MEET_S / 3600:.0f} h may not meet by name"
+        return _skipped("no server told its time" + (hint if _has_isolated_topic(found.now) else ""))
     skew_s = sorted(ahead)[len(ahead) // 2]
     if abs(skew_s) <= MAX_SKEW_S:
         return CheckVerdict("ok", f"within {MAX_SKEW_S:.0f} s of what servers say")
     way = "ahead of" if skew_s > 0 else "behind"
-    return CheckVerdict("fail", f"{abs(skew_s):.0f} s {way} what servers say", "clock_wrong")
+    evidence = f"{abs(skew_s):.0f} s {way} what servers say{_meeting_by_name(abs(skew_s))}"
+    return CheckVerdict("fail", evidence, "clock_wrong")
+
+
+def _meeting_by_name(skew_s: float) -> str:
+    """Return a clause on what this skew does to the search for a topic's members in the DHT."""
+    if skew_s >= NEVER_MEET_S:
+        return "; with this difference, members cannot meet by name through the DHT"
+    if skew_s >= ALWAYS_MEET_S:
+        return "; with this difference, members meet by name through the DHT only at some hours"
+    if skew_s > MAX_SKEW_S:
+        return "; with this difference, members may not meet by name if they use only the scheme tracker"
+    return ""
 
 
 def dns_resolver(found: Found) -> CheckVerdict:

@@ -1,4 +1,4 @@
-"""The SQLite file that holds one topic's history between runs. Every method blocks: call it in a thread."""
+"""An SQLite file that holds one topic's history between runs. Every method blocks: call it in a thread."""
 
 from __future__ import annotations
 
@@ -6,88 +6,110 @@ import logging
 import os
 import sqlite3
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.storage.salvage_sqlite import check_pages, salvage_rows
+from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows, result_code
+from kukuri_sidecar.node.storage.trouble import Trouble, trouble_of
 from kukuri_sidecar.wire.hashes import content_hash
+
+# We wait only briefly for a lock, because the other topics and the shutdown wait behind us.
+LOCK_WAIT_S = 0.05
 
 _SETUP = """
 PRAGMA secure_delete = ON;
 CREATE TABLE IF NOT EXISTS messages (position BLOB PRIMARY KEY, envelope BLOB, checksum BLOB);
 """
 _SELECT = "SELECT position, envelope, checksum FROM messages"
+_ERRORS = (sqlite3.Error, OSError, StorageError, ValueError)
+_TROUBLES: dict[int | None, Trouble] = {
+    sqlite3.SQLITE_BUSY: Trouble.BUSY,
+    sqlite3.SQLITE_LOCKED: Trouble.BUSY,
+    sqlite3.SQLITE_FULL: Trouble.FULL,
+}
 
 _log = logging.getLogger(__name__)
 
 
 class HistoryDatabase:
-    """Saves an ``Archive`` to disk. Errors are only logged, because the archive still works in memory."""
+    """Reads and writes the rows of an ``Archive``. It raises no errors; ``trouble`` tells of the last one."""
 
     def __init__(self, profile: Profile, name: str) -> None:
         self._profile = profile
         self._name = name
         self._path = profile.path / name
-        # A copy of the rows on disk, so that a save writes only changes. It is None after a failed write,
-        # which forces a full rewrite.
-        self._saved: dict[bytes, bytes] | None = {}
         self._is_damaged = False  # True while a damaged file still has to be moved aside as ``*.corrupt``.
+        self.is_unread = False  # True after a failed ``load``: a save would delete rows that we never saw.
+        self.trouble: Trouble | None = None
         self.warning: str | None = None
 
     def load(self) -> dict[bytes, bytes]:
-        """Return the saved rows. A damaged file is renamed, and its intact rows go into a new file."""
+        """Return the saved rows. A damaged file is renamed, and its readable rows go into a new file."""
+        self.is_unread, self.trouble = False, None
         try:
             if not self._path.exists():
                 return {}
-            with self._transaction() as database:
+            with self._connection() as database:
                 check_pages(database)
                 # Use ``fetchall`` so that no cursor keeps the file open after an error. We rename a damaged
                 # file, and Windows cannot rename open files.
-                rows = dict(map(_checked, database.execute(_SELECT).fetchall()))
-        except (sqlite3.Error, OSError, StorageError, ValueError) as exc:
-            # We catch ValueError because sqlite3 raises it if a damaged schema contains invalid UTF-8.
+                return dict(map(_checked, database.execute(_SELECT).fetchall()))
+        except _ERRORS as exc:
+            if not is_damage(exc):
+                self.is_unread, self.trouble = True, _trouble(exc)
+                return {}
             rows = self._salvage()
-            self._set_aside(exc, rows)
-            self.save(rows)
-        else:
-            self._saved = rows
+            self._note_damage(exc, f"its {sum(map(bool, rows.values()))} intact messages are used")
+        self.save(rows)
         return rows
 
-    def save(self, rows: dict[bytes, bytes]) -> bool:
-        """Write the changed rows to disk in one transaction; return True on success."""
-        if rows == self._saved:
-            return True
+    def save(self, rows: Mapping[bytes, bytes]) -> bool:
+        """Make the file hold exactly ``rows``, writing only the differences; return True on success."""
+        return self._write(rows, None)
+
+    def update(self, added: Mapping[bytes, bytes], removed: Sequence[bytes]) -> bool:
+        """Apply changes in one transaction; return True on success. After a failure, call ``save``."""
+        return os.path.lexists(self._path) and self._write(added, removed)
+
+    def remove(self) -> None:
+        """Delete the file, if that is possible now."""
+        with suppress(OSError):
+            self._path.unlink(missing_ok=True)
+
+    def _write(self, rows: Mapping[bytes, bytes], removed: Sequence[bytes] | None) -> bool:
         try:
-            self._move_if_damaged()
-            saved = self._saved if self._saved and self._path.exists() else {}
-            with self._transaction() as database:
-                if not saved:
-                    database.execute("DELETE FROM messages")
-                gone = [(position,) for position in saved if position not in rows]
-                changed = [(*row, _checksum(*row)) for row in rows.items() if saved.get(row[0]) != row[1]]
-                database.executemany("DELETE FROM messages WHERE position = ?", gone)
-                database.executemany("REPLACE INTO messages VALUES (?, ?, ?)", changed)
-        except (sqlite3.OperationalError, OSError, StorageError) as exc:
-            if self._saved is not None:
-                _log.warning("a topic's history cannot be saved (%s): check the disk", _cause(exc))
-        except (sqlite3.Error, ValueError) as exc:
-            self._set_aside(exc, rows)
-        else:
-            self._saved = rows
-            return True
-        self._saved = None
-        return False
+            if self._is_damaged and os.path.lexists(self._path):
+                self._profile.set_aside(self._name)
+            self._is_damaged = False
+            with self._connection() as database:
+                # Take the lock first, so that no work is wasted while another program reads.
+                database.execute("BEGIN EXCLUSIVE")
+                if removed is None:
+                    saved = dict(database.execute("SELECT position, length(envelope) FROM messages"))
+                    removed = [position for position in saved if position not in rows]
+                    rows = {key: content for key, content in rows.items() if saved.get(key) != len(content)}
+                database.executemany("DELETE FROM messages WHERE position = ?", zip(removed))
+                # Generators let the event loop take the interpreter lock between two rows.
+                checked = ((*row, _checksum(*row)) for row in rows.items())
+                database.executemany("REPLACE INTO messages VALUES (?, ?, ?)", checked)
+        except _ERRORS as exc:
+            self.trouble = _trouble(exc)
+            if is_damage(exc):
+                self._note_damage(exc, "it is written again from memory")
+            return False
+        self.trouble = None
+        return True
 
     @contextmanager
-    def _transaction(self) -> Iterator[sqlite3.Connection]:
+    def _connection(self) -> Iterator[sqlite3.Connection]:
         if not self._path.exists():
             # Create the file ourselves, because SQLite would make it readable by other users.
             self._profile.write(self._name, b"")
         if not stat.S_ISREG(self._path.lstat().st_mode):
             raise sqlite3.DatabaseError("not a regular file")
-        with closing(sqlite3.connect(self._path, timeout=0.5)) as database, database:
+        with closing(sqlite3.connect(self._path, timeout=LOCK_WAIT_S)) as database, database:
             database.executescript(_SETUP)
             yield database
 
@@ -95,25 +117,19 @@ class HistoryDatabase:
         rows = []
         with suppress(OSError):
             if stat.S_ISREG(self._path.lstat().st_mode):
-                for row in salvage_rows(self._path):
+                for row in readable_rows(self._path, "messages", "rowid"):
                     with suppress(sqlite3.DatabaseError):
                         rows.append(_checked(row))
         return dict(rows)
 
-    def _set_aside(self, exc: Exception, rows: dict[bytes, bytes]) -> None:
+    def _note_damage(self, exc: Exception, outcome: str) -> None:
+        # The error's text could leak a path or a message.
+        cause = getattr(exc, "sqlite_errorname", type(exc).__name__)
         self.warning = (
-            f"a topic's history file is damaged ({_cause(exc)}) and is kept as history-*.corrupt; "
-            f"its {sum(map(bool, rows.values()))} intact messages are used"
+            f"a topic's history file is damaged ({cause}) and is kept as history-*.corrupt; {outcome}"
         )
         _log.warning("%s", self.warning)
         self._is_damaged = True
-        with suppress(StorageError):
-            self._move_if_damaged()
-
-    def _move_if_damaged(self) -> None:
-        if self._is_damaged and os.path.lexists(self._path):
-            self._profile.set_aside(self._name)
-        self._is_damaged = False
 
 
 def _checksum(position: bytes, envelope: bytes) -> bytes:
@@ -131,6 +147,5 @@ def _checked(row: tuple[object, ...]) -> tuple[bytes, bytes]:
     raise sqlite3.DatabaseError("wrong checksum")
 
 
-def _cause(exc: Exception) -> str:
-    """Return the error's name for logging; its text could leak a path or message content."""
-    return getattr(exc, "sqlite_errorname", type(exc).__name__)
+def _trouble(exc: Exception) -> Trouble:
+    return _TROUBLES.get(result_code(exc)) or trouble_of(exc)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from math import inf
 from typing import TYPE_CHECKING
 
 import anyio
@@ -14,7 +15,7 @@ from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
-from kukuri_sidecar.node.topics.envelopes import MAX_AGE_MS, Mode
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.topics import Joined, JoinRequest, Topics
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
@@ -22,12 +23,12 @@ from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
-    from kukuri_sidecar.node.history.database import HistoryDatabase
+    from kukuri_sidecar.node.history.saver import Saver
     from kukuri_sidecar.node.history.topic_history import TopicHistory
     from kukuri_sidecar.proto.history.archive import Archive
 
 SAVE_S = 0.25  # New messages are batched for this long before the history is written to disk.
-RETRY_S = 5.0  # A failed write is tried again after this long.
+RETRY_S = 2.0  # A failed read or write is tried again after this long.
 
 
 class History(Service):
@@ -43,16 +44,20 @@ class History(Service):
         reputation: Reputation,
         profile: Profile | None,
         remembered: Sequence[RememberedTopic],
+        ahead_s: Callable[[], Sequence[float]] = tuple,
     ) -> None:
+        """``ahead_s`` returns our clock's lead over each connected peer's, in seconds."""
+        self._ahead_s = ahead_s
         self._context = context
         self._topics = topics
         self._reputation = reputation
         self._profile = profile
         self._remembered = remembered
         self._open: dict[TopicId, TopicHistory] = {}
-        self._databases: dict[TopicId, HistoryDatabase] = {}
+        self._savers: dict[TopicId, Saver] = {}
         self._inherited: dict[TopicId, Archive] = {}
         self._unsaved: dict[TopicId, None] = {}
+        self._retry_at: dict[TopicId, float] = {}  # Holds the topics whose last save had trouble.
         self._has_changed = anyio.Event()
         self._is_urgent = anyio.Event()
         self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame)
@@ -61,7 +66,7 @@ class History(Service):
     @property
     def warnings(self) -> list[str]:
         """One warning for each topic whose database of past messages was found to be corrupt."""
-        return [database.warning for database in self._databases.values() if database.warning]
+        return [saver.warning for saver in self._savers.values() if saver.warning]
 
     def adopt(self, predecessor: History) -> None:
         """Take over the stored messages of ``predecessor`` when the node restarts with a new key."""
@@ -71,22 +76,19 @@ class History(Service):
         """Load each topic's stored messages from disk, then keep saving changes until cancelled."""
         for topic in self._remembered:
             if topic.history and topic.mode is Mode.SIGNED:
-                self._attach(topic.id, *await anyio.to_thread.run_sync(self._load, topic.id, topic.history))
+                self._attach(topic.id, *await self._load(topic.id, topic.history))
         task_status.started()
         while True:
             await self._has_changed.wait()
             with anyio.move_on_after(SAVE_S):
                 await self._is_urgent.wait()
             self._has_changed, self._is_urgent = anyio.Event(), anyio.Event()
-            if not await self._save():
-                self._context.timer_queue.set(
-                    "save history", anyio.current_time() + RETRY_S, lambda _: self._has_changed.set()
-                )
+            await self._save(is_last=False)
 
     async def stop(self, deadline: float) -> None:
         """Write any unsaved history to disk before shutdown."""
-        if self._databases:
-            await self._save()
+        if self._savers:
+            await self._save(is_last=True)
 
     async def join(self, request: JoinRequest, limits: HistoryLimits | None) -> Joined:
         """Join a topic. If ``limits`` is given, also store the topic's messages within these limits.
@@ -106,7 +108,7 @@ class History(Service):
                     history.trim()
                     self._topics.record_with(topic_id, history)
                 return joined
-            loaded = await anyio.to_thread.run_sync(self._load, topic_id, limits)
+            loaded = await self._load(topic_id, limits)
             # Check again: during the load, another request may have joined the topic in a different mode.
             self._require_signed(request)
             joined = await self._topics.join(request)
@@ -121,11 +123,12 @@ class History(Service):
             return state
         if history := self._open.pop(topic_id, None):
             history.close()
-            self._databases.pop(topic_id, None)
+            self._savers.pop(topic_id, None)
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and is_signed:
             async with self._lock:
-                # The wildcard also matches SQLite's journal file and any backups of the database.
+                self._profile.report(_file_name(topic_id), None)
+                # The wildcard also matches SQLite's journal, the spare file and any backups.
                 await anyio.to_thread.run_sync(self._profile.remove, f"{_file_name(topic_id)}*")
         return state
 
@@ -183,48 +186,63 @@ class History(Service):
         if mode != Mode.SIGNED:
             raise ModeMismatch(f"history needs mode signed, not {mode}: join the topic with that mode")
 
-    def _load(self, topic_id: TopicId, limits: HistoryLimits) -> tuple[Archive, HistoryDatabase | None]:
+    async def _load(self, topic_id: TopicId, limits: HistoryLimits) -> tuple[Archive, Saver | None, bool]:
+        """Return the topic's archive, its saver, and whether a save is due."""
+        return await anyio.to_thread.run_sync(self._read, topic_id, limits, anyio.current_time())
+
+    def _read(
+        self, topic_id: TopicId, limits: HistoryLimits, now: float
+    ) -> tuple[Archive, Saver | None, bool]:
         """Import the modules that history needs, and read the topic's file. Blocks: call it in a thread."""
         import kukuri_sidecar.node.history.topic_history  # noqa: F401
         from kukuri_sidecar.proto.history.archive import Archive
 
-        database, rows = None, {}
+        archive, saver, is_due = Archive(limits), None, False
         if self._profile:
-            from kukuri_sidecar.node.history.database import HistoryDatabase
+            from kukuri_sidecar.node.history.saver import Saver
 
-            database = HistoryDatabase(self._profile, _file_name(topic_id))
-            rows = database.load()
+            saver = Saver(self._profile, _file_name(topic_id), archive, self._context.wall_ms)
+            is_due = saver.load(now)
         if topic_id in self._inherited:
-            rows = self._inherited.pop(topic_id).rows
-        return Archive(limits, MAX_AGE_MS, rows.items()), database
+            archive.merge(self._inherited.pop(topic_id).rows, now, self._context.wall_ms())
+            is_due = True
+        return archive, saver, is_due
 
-    def _attach(self, topic_id: TopicId, archive: Archive, database: HistoryDatabase | None) -> None:
+    def _attach(self, topic_id: TopicId, archive: Archive, saver: Saver | None, is_due: bool) -> None:
         from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-        if database:
-            self._databases[topic_id] = database
-        self._open[topic_id] = TopicHistory(self._context, self._topics, topic_id, archive, self._changed)
+        history = TopicHistory(self._context, self._topics, topic_id, archive, self._changed, self._ahead_s)
+        self._open[topic_id] = history
+        if saver:
+            self._savers[topic_id] = saver
+            if saver.is_unread:
+                history.wait_for_file()
+        if is_due:
+            self._changed(topic_id, is_urgent=True)
         self._topics.swarm.history.listener = self
-        self._topics.record_with(topic_id, self._open[topic_id])
+        self._topics.record_with(topic_id, history)
 
     def _changed(self, topic_id: TopicId, is_urgent: bool) -> None:
-        if self._profile:
+        if self._profile and topic_id not in self._unsaved:
             self._unsaved[topic_id] = None
             self._has_changed.set()
-            if is_urgent:
-                self._is_urgent.set()
+        if is_urgent:
+            self._is_urgent.set()
 
-    async def _save(self) -> bool:
-        """Save the messages of every topic with unsaved changes; return whether all writes succeeded."""
-        is_saved = True
+    async def _save(self, *, is_last: bool) -> None:
+        """Save the topics that have changed, and retry those that had trouble if their time has come."""
         async with self._lock:
-            for topic_id in list(self._unsaved):
-                del self._unsaved[topic_id]
-                if database := self._databases.get(topic_id):
-                    rows = self._open[topic_id].archive.rows.copy()
-                    if not await anyio.to_thread.run_sync(database.save, rows):
-                        self._unsaved[topic_id], is_saved = None, False
-        return is_saved
+            for topic_id in self._unsaved | self._retry_at:
+                self._unsaved.pop(topic_id, None)
+                retry_at, now = self._retry_at.pop(topic_id, -inf), anyio.current_time()
+                if saver := self._savers.get(topic_id):
+                    was_unread, is_retry = saver.is_unread, is_last or now >= retry_at
+                    if not await saver.save(is_retry=is_retry):
+                        self._retry_at[topic_id] = now + RETRY_S if is_retry else retry_at
+                    if was_unread and not saver.is_unread and topic_id in self._open:
+                        self._open[topic_id].file_was_read()
+            due_at = min(self._retry_at.values(), default=inf)
+            self._context.timer_queue.set("save history", due_at, lambda _: self._has_changed.set())
 
 
 def _file_name(topic_id: TopicId) -> str:

@@ -13,12 +13,13 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.topics import Topics
-from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 # Capacity of each peer's queue, in frames. This is enough for ten seconds of traffic from an honest peer.
 MAX_INBOX_FRAMES = 1_024
 MAX_INBOX_BYTES = 512 * 1024  # Size limit of each peer's queue, enough for 1,000 messages of 400 bytes.
 PAUSE_S = 0.002  # The pause after each history frame leaves the event loop free for other work.
+HOST_POLL_S = 0.05  # While pages wait for a slow host, we check at this interval whether it has room.
 
 
 class _PeerFrames(Struct):
@@ -29,6 +30,8 @@ class _PeerFrames(Struct):
 
 class HistoryInbox:
     """Passes at most one frame per event loop iteration to ``handle``. Peers take turns.
+
+    A page waits at the head of its queue while the host has no room for the messages of its topic.
 
     After a peer's queue overflows, its new frames are dropped until the queue is empty. The history exchange
     with that peer then restarts, which fetches the dropped messages again.
@@ -62,8 +65,18 @@ class HistoryInbox:
             "history_inbox_bytes": (max((one.size_bytes for one in queues), default=0), MAX_INBOX_BYTES),
         }
 
+    def _is_ready(self, body: bytes) -> bool:
+        is_page = body.startswith(b"\x01") and len(body) > 32
+        return not is_page or self._topics.host_has_room(TopicId(body[1:33]))
+
     def _handle_next(self, now: float) -> None:
-        peer = next(iter(self._queues))
+        peer = next((peer for peer, queue in self._queues.items() if self._is_ready(queue.bodies[0])), None)
+        if peer is None:
+            self._queues = {one: queue for one, queue in self._queues.items() if self._topics.topics_of(one)}
+            self._next_at = now + HOST_POLL_S
+            if self._queues:
+                self._timer_queue.set(self, self._next_at, self._handle_next)
+            return
         queue = self._queues.pop(peer)
         body = queue.bodies.popleft()
         queue.size_bytes -= len(body)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 import anyio
 
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.envelopes import MAX_AHEAD_MS
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topics import Topics
 from kukuri_sidecar.proto.history.archive import Archive
@@ -20,12 +19,16 @@ from kukuri_sidecar.wire.ids import EndpointId, TopicId
 POLL_S = 0.005  # While syncing history with a neighbour, we poll for outgoing frames at this interval.
 STALLED_POLL_S = 0.25  # The polling interval grows up to this limit while nothing can be sent.
 EXPIRY_S = 60.0  # Messages that have grown too old are deleted at this interval.
+CLOCK_KNOWN_S = 3.0  # They are also deleted this long after a neighbour came, when we know its clock.
+# While our own file cannot be read, we put off fetching for this long, as the host has had its messages.
+UNREAD_WAIT_S = 60.0
 
 
 class TopicHistory:
     """Stores a topic's messages and syncs them with neighbours.
 
-    Calls ``changed(topic_id, is_urgent)`` when a save is needed.
+    Calls ``changed(topic_id, is_urgent)`` when a save is needed. ``ahead_s`` returns our clock's lead over
+    each connected peer's.
     """
 
     def __init__(
@@ -35,13 +38,16 @@ class TopicHistory:
         topic_id: TopicId,
         archive: Archive,
         changed: Callable[[TopicId, bool], None],
+        ahead_s: Callable[[], Sequence[float]],
     ) -> None:
         self.archive = archive
         self._context = context
         self._topics = topics
         self._topic_id = topic_id
         self._changed = changed
-        self._exchange = HistoryExchange(topic_id, archive, context.rng, MAX_AHEAD_MS)
+        self._exchange = HistoryExchange(topic_id, archive, context.rng)
+        self._ahead_s = ahead_s
+        self._expire_at = anyio.current_time() + EXPIRY_S
         self._sent_at = anyio.current_time()
         self._wake()
 
@@ -55,11 +61,21 @@ class TopicHistory:
         self._context.timer_queue.cancel(self)
 
     def trim(self) -> None:
-        """Evict the messages that are too old or exceed the count or size limit."""
+        """Hide the messages that are too old, and evict those that exceed the count or size limit."""
         count = len(self.archive)
         self.archive.trim(self._context.wall_ms())
         if len(self.archive) != count:
             self._changed(self._topic_id, False)
+
+    def wait_for_file(self) -> None:
+        """Put off fetching until ``file_was_read``, for at most ``UNREAD_WAIT_S``."""
+        self._exchange.fetch_from = anyio.current_time() + UNREAD_WAIT_S
+
+    def file_was_read(self) -> None:
+        """Resume fetching, and offer the messages that were in the file."""
+        self._exchange.fetch_from = anyio.current_time()
+        self._exchange.offer_again(anyio.current_time())
+        self._wake()
 
     def can_store(self, size: int) -> bool:
         """Return whether an envelope of ``size`` bytes is small enough to be stored."""
@@ -73,14 +89,15 @@ class TopicHistory:
         if not self.can_store(len(content)):
             return True
         self._changed(self._topic_id, False)
-        return self.archive.add(position_of(envelope), content, self._context.wall_ms())
+        return self.archive.add(position_of(envelope), content, anyio.current_time(), self._context.wall_ms())
 
     def holds(self, source: bytes, seq: int) -> bool:
         """Return whether the message is stored now."""
-        return any(self.numbered(source, seq, seq))
+        return self.archive.holds(source, seq)
 
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
-        """Yield (seq, envelope) for the stored messages of ``source`` from ``first`` to ``last``, ascending."""
+        """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
+        self.trim()
         return self.archive.numbered(source, first, last)
 
     def announce(self) -> None:
@@ -92,6 +109,7 @@ class TopicHistory:
     def neighbor_up(self, peer: EndpointId) -> None:
         """Start or restart exchanging history with a neighbour."""
         self._exchange.neighbor_up(peer, anyio.current_time())
+        self._expire_at = min(self._expire_at, anyio.current_time() + CLOCK_KNOWN_S)
         self._wake()
 
     def neighbor_down(self, peer: EndpointId) -> None:
@@ -126,8 +144,19 @@ class TopicHistory:
     def _wake(self) -> None:
         self._context.timer_queue.set(self, anyio.current_time(), self._poll)
 
+    def _expire(self, now: float) -> None:
+        self._expire_at, count = now + EXPIRY_S, len(self.archive.rows)
+        wall_ms, leads_s = self._context.wall_ms(), sorted(self._ahead_s())
+        # This is the latest time that our clock and the clocks of most peers have reached.
+        confirmed_ms = wall_ms - round(1000 * max(0, leads_s[len(leads_s) // 2])) if leads_s else None
+        self.archive.expire(now, wall_ms, confirmed_ms)
+        if len(self.archive.rows) != count:
+            self._changed(self._topic_id, False)
+
     def _poll(self, now: float) -> None:
         self.trim()
+        if now >= self._expire_at:
+            self._expire(now)
         sender, exchange = self._topics.swarm.history, self._exchange
         exchange.largest_bytes = self._largest_bytes
         for peer, message in exchange.poll(now, self._context.wall_ms(), sender.take_turn):
@@ -137,5 +166,5 @@ class TopicHistory:
             else:
                 sender.send(peer, encode_history(message))
         pause_s = min(STALLED_POLL_S, max(POLL_S, (now - self._sent_at) / 4))
-        due_at = min(max(exchange.deadline(), now + pause_s), now + EXPIRY_S)
+        due_at = min(max(exchange.deadline(), now + pause_s), self._expire_at)
         self._context.timer_queue.set(self, due_at, self._poll)

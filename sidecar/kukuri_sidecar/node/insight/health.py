@@ -11,9 +11,10 @@ from math import inf
 
 from msgspec import Struct, field
 
-from kukuri_sidecar.errors import UdpBlocked
+from kukuri_sidecar.errors import StorageError, UdpBlocked
 from kukuri_sidecar.figures import DhtFigures, Overall, State, TopicHealth
 from kukuri_sidecar.node.states import LocalFacts, Online, RelayFacts, Udp
+from kukuri_sidecar.node.storage.trouble import Trouble
 from kukuri_sidecar.proto.tally import Tally
 
 # A worse health state is reported only after it has lasted this long. That is long enough to ignore a single
@@ -69,7 +70,8 @@ class Facts(Struct, frozen=True):
     writes_to_host: int = 0
     has_profile: bool = False
     writes: int = 0  # Counts disk writes to the profile folder.
-    write_error: str | None = None  # The error of the most recent disk write; None if it succeeded.
+    trouble: Trouble | None = None  # Why a file of the profile is not up to date.
+    backups: int = 0  # Counts the damaged files that were moved aside.
 
 
 class HealthVerdict(Struct, frozen=True):
@@ -328,8 +330,11 @@ def _messages(facts: Facts, times: _Times, now: float) -> HealthVerdict:
 def _storage(facts: Facts) -> HealthVerdict:
     if not facts.has_profile:
         return HealthVerdict("disabled", "an ephemeral profile keeps nothing")
-    if facts.write_error:
-        return HealthVerdict("failed", "the profile cannot be written", facts.write_error)
+    if facts.trouble:
+        state: State = "degraded" if facts.trouble is Trouble.BYPASSED else "failed"
+        return HealthVerdict(state, facts.trouble.value, StorageError.kind)
+    if facts.backups:
+        return HealthVerdict("ok", "a damaged file was replaced, and is kept as *.corrupt")
     return (
         HealthVerdict("ok", "written")
         if facts.writes

@@ -206,7 +206,8 @@ class Insight(Service):
             writes_to_host=host.writes,
             has_profile=profile is not None,
             writes=profile.writes if profile else 0,
-            write_error=profile.write_error if profile else None,
+            trouble=(profile.worst_trouble() or profile.last_trouble) if profile else None,
+            backups=profile.backups if profile else 0,
         )
 
     def figures(self) -> Figures:

@@ -19,6 +19,7 @@ from msgspec import Meta, Struct
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.entries import without_unreadable
 from kukuri_sidecar.node.storage.profile import Profile, backup_path
+from kukuri_sidecar.node.storage.trouble import trouble_of
 from kukuri_sidecar.node.storage.unknown_fields import strangers, with_unknown_fields
 
 VERSION: Literal[1] = 1  # the format version of all state files; other versions are not read
@@ -77,6 +78,14 @@ class StateFiles:
 
     def save(self, name: str, file: Struct) -> None:
         """Write the struct ``file`` to the JSON file ``name``, unless unchanged. Raises StorageError."""
+        try:
+            self._save(name, file)
+        except StorageError as exc:
+            self._profile.report(name, trouble_of(exc))
+            raise
+        self._profile.report(name, None)
+
+    def _save(self, name: str, file: Struct) -> None:
         if name not in self._written:
             # We have not loaded this file yet. Check it for damage now, because we must back up a damaged
             # file before we overwrite it.

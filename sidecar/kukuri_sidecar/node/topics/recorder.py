@@ -33,7 +33,7 @@ class Recorder(Protocol):
         """Return whether the message is stored now. ``source`` is its author (32 bytes) and session (4)."""
 
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
-        """Yield (seq, envelope) for the stored messages of ``source`` from ``first`` to ``last``, ascending."""
+        """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
 
     def announce(self) -> None:
         """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""

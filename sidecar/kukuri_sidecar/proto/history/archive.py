@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right, insort
-from collections.abc import Iterable, Iterator
-from math import inf
+from bisect import bisect_left, insort
+from collections import OrderedDict
+from collections.abc import Iterator, Mapping
+from itertools import islice
 
 from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, HistoryLimits
+from kukuri_sidecar.proto.history.shares import Shares, fair_part
+from kukuri_sidecar.proto.history.source import Source
 from kukuri_sidecar.wire.history import (
     MAX_RANGES,
+    TIME_BYTES,
     HistoryRequest,
     SeqRange,
     numbering_of,
@@ -17,126 +21,246 @@ from kukuri_sidecar.wire.history import (
 )
 
 MS_PER_HOUR = 3_600_000
-# This placeholder replaces an evicted message, so that we still recognise duplicates of that message.
+# The content of a row that stands for a source's evicted messages, up to the number in its position.
 TOMBSTONE = b""
 
 
 class Archive:
-    """Stores a topic's newest messages, up to ``limits``, and detects duplicates.
+    """Stores a topic's messages within ``limits``, and detects duplicates.
 
-    Gossip may redeliver a message until the message is ``live_ms`` old. An evicted message therefore leaves a
-    tombstone, which expires at that age.
-
-    The newest tombstone never expires, because it marks the start of our history. We neither fetch nor store
-    messages from before that point.
+    Eviction for lack of room leaves a tombstone for the source, so that the message is never fetched again.
+    Age leaves none, because our date may be wrong: old messages are hidden until ``expire`` deletes them.
     """
 
-    def __init__(self, limits: HistoryLimits, live_ms: int, rows: Iterable[tuple[bytes, bytes]] = ()) -> None:
+    def __init__(self, limits: HistoryLimits) -> None:
         self.limits = limits
-        self._live_ms = live_ms
-        self.rows = dict(rows)  # Key: a message's sort key. Value: its signed bytes, or ``TOMBSTONE``.
-        self._kept = sorted(position for position, content in self.rows.items() if content)
-        self.tombstones = sorted(position for position, content in self.rows.items() if not content)
-        self.size_bytes = sum(map(len, self.rows.values()))
+        self.rows: dict[bytes, bytes] = {}  # Key: a position. Value: the signed message, or ``TOMBSTONE``.
+        self.size_bytes = 0
+        self.tombstones: OrderedDict[bytes, Source] = OrderedDict()  # The least recently moved comes first.
+        self._kept: list[bytes] = []
+        self._sources: dict[bytes, Source] = {}
+        self._shares = Shares()
+        self._wall_ms = 0
+        self._added: dict[bytes, bytes] = {}
+        self._removed: list[bytes] = []
+        # Nothing before this position is fetched. It replaces the tombstones that we have no room for.
+        self._floor = position_at(0)
+        self._put(self._floor, TOMBSTONE)
 
     def __len__(self) -> int:
         return len(self._kept)
 
-    def add(self, position: bytes, content: bytes, wall_ms: int) -> bool:
-        """Store a verified message under the sort key ``position``.
-
-        Returns False for a duplicate. Otherwise returns True, even if the message is too old to keep.
-        """
-        if position in self.rows:
-            return False
-        if self.tombstones and position < self.tombstones[-1]:
-            self._bury(position)
-        else:
-            self.rows[position] = content
-            self.size_bytes += len(content)
-            insort(self._kept, position)
+    def merge(self, rows: Mapping[bytes, bytes], now: float, wall_ms: int) -> None:
+        """Add the saved ``rows`` of another archive."""
+        self._wall_ms = wall_ms
+        tombstones, floors = [], []
+        for position, content in sorted(rows.items()):
+            name, seq = numbering_of(position)
+            if not content:
+                (tombstones if seq else floors).append(position)
+            elif not self.holds(name, seq):
+                self._store(position, content, name, seq, now)
+        for position in tombstones:
+            name, seq = numbering_of(position)
+            source = self._source(name)
+            source.evicted = max(source.evicted, seq)
+            self._bury(position, name, source)
+        # Rows without a floor are from a released sidecar, whose newest tombstone holds for all sources.
+        self._set_floor(max(map(time_of, [self._floor, *(floors or tombstones)])))
         self.trim(wall_ms)
+
+    def add(self, position: bytes, content: bytes, now: float, wall_ms: int) -> bool:
+        """Store a verified message. Return False for a duplicate, and True even if it is evicted at once."""
+        name, seq = numbering_of(position)
+        source = self._sources.get(name)
+        if not seq or (source and source.has_seen(seq)):
+            return False
+        self._wall_ms = wall_ms
+        if source and seq <= source.evicted:
+            source.evict(seq)
+        else:
+            self._store(position, content, name, seq, now)
+            self.trim(wall_ms)
         return True
 
+    def decline(self, position: bytes) -> None:
+        """Stop fetching a source's messages up to this one, without storing it."""
+        name, seq = numbering_of(position)
+        source = self._source(name)
+        source.evict(seq)
+        self._bury(position, name, source)
+
     def trim(self, wall_ms: int) -> None:
-        """Evict the messages and tombstones that exceed the limits."""
-        kept, limits, start = self._kept, self.limits, self._window_start(wall_ms)
-        # Evict future-dated messages first. They were stored while our clock was ahead, and would otherwise
-        # displace current messages.
-        while len(kept) > limits.max_messages and time_of(kept[-1]) > wall_ms + self._live_ms:
-            self.size_bytes -= len(self.rows.pop(kept.pop()))
-        while kept and (
-            kept[0] < start or len(kept) > limits.max_messages or self.size_bytes > limits.max_bytes
-        ):
-            self.size_bytes -= len(self.rows[kept[0]])
-            self._bury(kept.pop(0))
-        tombstones, live_start = self.tombstones, position_at(wall_ms - self._live_ms)
-        # Drop future-dated tombstones, which appear when our clock is set back. They would block all current
-        # messages, because ``add`` discards any message that is older than a tombstone.
-        while tombstones and time_of(tombstones[-1]) > wall_ms + self._live_ms:
-            del self.rows[tombstones.pop()]
-        while len(tombstones) > MAX_TOMBSTONES or (len(tombstones) > 1 and tombstones[0] < live_start):
-            del self.rows[tombstones.pop(0)]
+        """Hide the messages that are too old at ``wall_ms``, and evict those that exceed count or size."""
+        self._wall_ms = wall_ms
+        kept, limits = self._kept, self.limits
+        while (is_too_many := len(kept) > limits.max_messages) or self.size_bytes > limits.max_bytes:
+            if time_of(kept[0]) < wall_ms - limits.hours * MS_PER_HOUR:
+                self._delete(*numbering_of(kept[0]))
+                continue
+            name = self._shares.oldest_of_largest(by_bytes=not is_too_many)[TIME_BYTES:-4]
+            source = self._sources[name]
+            seq = source.seqs[0]
+            source.evict(seq)
+            self._bury(self._delete(name, seq), name, source)
+
+    def expire(self, now: float, wall_ms: int, confirmed_ms: int | None) -> None:
+        """Delete the hidden messages that are certainly too old.
+
+        That holds if they are too old at ``confirmed_ms``, a time that other clocks have reached too, or if
+        we have held them for the whole window.
+        """
+        self._wall_ms = wall_ms
+        window_ms = self.limits.hours * MS_PER_HOUR
+        start = position_at((confirmed_ms or 0) - window_ms)
+        for position in self._kept[: bisect_left(self._kept, self._window_start)]:
+            name, seq = numbering_of(position)
+            if position < start or now - self._sources[name].entries[seq][2] >= window_ms / 1000:
+                self._delete(name, seq)
+        for name in [name for name, source in self.tombstones.items() if source.tombstone < start]:
+            self._drop_tombstone(name)
+        if confirmed_ms is not None and time_of(self._floor) > wall_ms:
+            self._set_floor(0)
+
+    def take_changes(self) -> tuple[dict[bytes, bytes], list[bytes]]:
+        """Return (new rows, positions to delete before writing them) since the previous call."""
+        changes = self._added, self._removed
+        self._added, self._removed = {}, []
+        return changes
 
     def floor(self, wall_ms: int) -> bytes:
-        """Return the retention cutoff, as a message key.
+        """Return the position after which we fetch messages."""
+        self._wall_ms = wall_ms
+        # A floor in the future stems from a wrong date.
+        return max(self._window_start, self._floor) if time_of(self._floor) <= wall_ms else self._window_start
 
-        Keys sort by timestamp. A message is new enough to store only if its key is greater than the cutoff.
-        """
-        oldest_if_full = self._kept[:1] if len(self._kept) >= self.limits.max_messages else []
-        return max([self._window_start(wall_ms), *self.tombstones[-1:], *oldest_if_full])
+    def wants(self, position: bytes, wall_ms: int) -> bool:
+        """Return whether a fetched message is recent enough to be added."""
+        name, seq = numbering_of(position)
+        source = self._sources.get(name)
+        return position > self.floor(wall_ms) and (source is None or seq > source.evicted)
+
+    def holds(self, name: bytes, seq: int) -> bool:
+        """Return whether the message ``seq`` of the source ``name`` is stored, even if it is hidden."""
+        return name in self._sources and seq in self._sources[name].entries
 
     def newest_first(self, before: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (position, signed message) pairs, newest first.
-
-        A position is a key that sorts messages by timestamp. If ``before`` is given, yield only the messages
-        before that position.
-        """
+        """Yield (position, signed message) for the visible messages before ``before``, newest first."""
         end = len(self._kept) if before is None else bisect_left(self._kept, before)
-        for position in reversed(self._kept[:end]):
+        for position in reversed(self._kept[bisect_left(self._kept, self._window_start) : end]):
             yield position, self.rows[position]
 
-    def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
-        """Yield (seq, signed message) for the messages of ``source`` from ``first`` to ``last``, ascending."""
-        for (one, seq), position in sorted((numbering_of(position), position) for position in self._kept):
-            if one == source and first <= seq <= last:
-                yield seq, self.rows[position]
+    def numbered(self, name: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
+        """Yield (seq, signed message) for a source's visible messages in a range, ascending."""
+        if source := self._sources.get(name):
+            start = self._window_start
+            for seq in source.between(first, last):
+                # The caller may store messages, and so evict others, between two steps.
+                if (entry := source.entries.get(seq)) and entry[1] >= start:
+                    yield seq, self.rows[entry[1]]
 
     def ranges(self) -> tuple[SeqRange, ...]:
-        """Summarise the stored messages, so that a neighbour can skip them when it sends us history.
+        """Summarise the stored and evicted messages, so that a neighbour can skip them.
 
-        Each range is (session, first sequence number, last sequence number). A session identifies one run of
-        the author's process. At most ``MAX_RANGES`` ranges are returned, so the neighbour may still send some
-        duplicates.
+        At most ``MAX_RANGES`` ranges are returned, so the neighbour may still send some duplicates.
         """
-        ranges: list[SeqRange] = []
-        for session, seq in sorted(map(numbering_of, self._kept)):
-            if ranges and ranges[-1][0] == session and seq <= ranges[-1][2] + 1:
-                ranges[-1] = (session, ranges[-1][1], seq)
-            else:
-                ranges.append((session, seq, seq))
-        return tuple(ranges[:MAX_RANGES])
+        sources = sorted(self._sources.items(), key=lambda item: not item[1].seqs)
+        ranges = ((name, *numbers) for name, source in sources for numbers in source.unwanted())
+        return tuple(islice(ranges, MAX_RANGES))
 
-    def missing(self, request: HistoryRequest) -> Iterator[bytes]:
-        """Yield the key of each stored message that the requester lacks, newest first.
+    def missing(self, request: HistoryRequest) -> list[bytes]:
+        """Return the positions of the messages that the requester lacks and has room for, newest first."""
+        lacking = [position for position in self._not_in(request.held) if self._suits(position, request)]
+        if lacking and (len(self) > request.max_messages or self.size_bytes > request.max_bytes):
+            # What the requester holds counts against its limits too.
+            suited = [position for position in reversed(self._kept) if self._suits(position, request)]
+            part = fair_part(((position, 1) for position in suited), request.max_messages)
+            part = fair_part(((one, len(self.rows[one])) for one in suited if one in part), request.max_bytes)
+            lacking = [position for position in lacking if position in part]
+        return sorted(lacking, reverse=True)
 
-        Stops at the request's limits on message count and total size.
-        """
-        held, count, size = sorted(request.held), 0, 0
-        for position, content in self.newest_first():
-            if time_of(position) > request.until_ms or len(content) > request.max_envelope_bytes:
-                continue
-            count, size = count + 1, size + len(content)
-            if position <= request.after or count > request.max_messages or size > request.max_bytes:
-                return
-            session, seq = numbering_of(position)
-            index = bisect_right(held, (session, seq, inf)) - 1
-            if index < 0 or held[index][0] != session or held[index][2] < seq:
-                yield position
+    @property
+    def _window_start(self) -> bytes:
+        return position_at(self._wall_ms - self.limits.hours * MS_PER_HOUR)
 
-    def _bury(self, position: bytes) -> None:
-        self.rows[position] = TOMBSTONE
-        insort(self.tombstones, position)
+    def _suits(self, position: bytes, request: HistoryRequest) -> bool:
+        return (
+            position > request.after
+            and self._wall_ms - self.limits.hours * MS_PER_HOUR <= time_of(position) <= request.until_ms
+            and len(self.rows[position]) <= request.max_envelope_bytes
+        )
 
-    def _window_start(self, wall_ms: int) -> bytes:
-        return position_at(wall_ms - self.limits.hours * MS_PER_HOUR)
+    def _not_in(self, held: tuple[SeqRange, ...]) -> Iterator[bytes]:
+        ranges: dict[bytes, list[tuple[int, int]]] = {}
+        for name, first, last in sorted(held):
+            ranges.setdefault(name, []).append((first, last))
+        for name, source in self._sources.items():
+            start = 0
+            for first, last in (*ranges.get(name, ()), (1 << 32, 0)):
+                yield from (source.entries[seq][1] for seq in source.between(start, first - 1))
+                start = max(start, first, last + 1)
+
+    def _source(self, name: bytes) -> Source:
+        return self._sources.get(name) or self._sources.setdefault(name, Source())
+
+    def _store(self, position: bytes, content: bytes, name: bytes, seq: int, now: float) -> None:
+        # A date in the future must not let a message outlast those that arrive after it.
+        entry = (min(time_of(position), self._wall_ms), position, now)
+        source = self._source(name)
+        source.entries[seq] = entry
+        insort(source.seqs, seq)
+        insort(self._kept, position)
+        self._shares.add(entry, len(content))
+        self.size_bytes += len(content)
+        self._put(position, content)
+
+    def _delete(self, name: bytes, seq: int) -> bytes:
+        source = self._sources[name]
+        entry = source.entries.pop(seq)
+        position = entry[1]
+        del source.seqs[bisect_left(source.seqs, seq)]
+        del self._kept[bisect_left(self._kept, position)]
+        size = len(self._drop(position))
+        self._shares.remove(entry, size)
+        self.size_bytes -= size
+        if not source.seqs and not source.evicted:
+            del self._sources[name]
+        return position
+
+    def _bury(self, position: bytes, name: bytes, source: Source) -> None:
+        """Move the source's tombstone to ``source.evicted``, with the latest time that it stands for."""
+        tombstone = max(position, source.tombstone)[:-4] + source.evicted.to_bytes(4)
+        # A merged tombstone can have the position of a message that is still stored.
+        if self.rows.get(source.tombstone) == TOMBSTONE:
+            self._drop(source.tombstone)
+        if tombstone not in self.rows:
+            self._put(tombstone, TOMBSTONE)
+        source.tombstone = tombstone
+        self.tombstones[name] = source
+        self.tombstones.move_to_end(name)
+        if len(self.tombstones) > MAX_TOMBSTONES:
+            time_ms = time_of(self._drop_tombstone(next(iter(self.tombstones))))
+            self._set_floor(max(time_of(self._floor), min(time_ms, self._wall_ms) + 1))
+
+    def _drop_tombstone(self, name: bytes) -> bytes:
+        source = self.tombstones.pop(name)
+        tombstone = source.tombstone
+        if self.rows.get(tombstone) == TOMBSTONE:
+            self._drop(tombstone)
+        source.forget_evicted()
+        if not source.seqs:
+            del self._sources[name]
+        return tombstone
+
+    def _set_floor(self, time_ms: int) -> None:
+        self._drop(self._floor)
+        self._floor = position_at(time_ms)
+        self._put(self._floor, TOMBSTONE)
+
+    def _put(self, position: bytes, content: bytes) -> None:
+        self.rows[position] = self._added[position] = content
+
+    def _drop(self, position: bytes) -> bytes:
+        if self._added.pop(position, None) is None:
+            self._removed.append(position)
+        return self.rows.pop(position)

@@ -16,6 +16,7 @@ from msgspec import Struct, field
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.history.archive import Archive
 from kukuri_sidecar.proto.history.fetch import Fetch
+from kukuri_sidecar.proto.history.limits import AHEAD_MS
 from kukuri_sidecar.wire.envelope import FLAG_FOREIGN_AUTHOR, Envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, HistoryRequest, position_of
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
@@ -60,8 +61,8 @@ class HistoryExchange(Struct):
     topic_id: TopicId
     archive: Archive
     rng: Rng
-    ahead_ms: int  # A message's timestamp may be this far ahead of our clock.
     largest_bytes: int = 0  # The size of the largest signed message that we accept.
+    fetch_from: float = -inf  # We request nothing before this time.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
     def neighbor_up(self, peer: EndpointId, now: float) -> None:
@@ -109,9 +110,12 @@ class HistoryExchange(Struct):
         fresh = []
         for envelope, content in fetch.check(page, now):
             position = position_of(envelope)
-            if envelope.flags & FLAG_FOREIGN_AUTHOR:
+            if not self.archive.wants(position, wall_ms):
                 continue
-            if position > self.archive.floor(wall_ms) and self.archive.add(position, content, wall_ms):
+            # This flag marks a message that is live only. Released sidecars store it all the same.
+            if envelope.flags & FLAG_FOREIGN_AUTHOR:
+                self.archive.decline(position)
+            elif self.archive.add(position, content, now, wall_ms):
                 fresh.append((envelope, content))
         if not page.is_last:
             partner.fetch = fetch
@@ -152,14 +156,14 @@ class HistoryExchange(Struct):
     def _request_at(self, partner: _Partner) -> float:
         overdue = (one.fetch.overdue_at for one in self.partners.values() if one.fetch)
         silent_at = partner.fetch.heard_at + SILENCE_S if partner.fetch else -inf
-        return max(partner.request_at, silent_at, *overdue)
+        return max(partner.request_at, silent_at, self.fetch_from, *overdue)
 
     def _request(self, wall_ms: int) -> HistoryRequest:
         return HistoryRequest(
             topic_id=self.topic_id,
             number=self.rng.getrandbits(32),
             after=self.archive.floor(wall_ms),
-            until_ms=wall_ms + self.ahead_ms,
+            until_ms=wall_ms + AHEAD_MS,
             max_messages=self.archive.limits.max_messages,
             max_bytes=self.archive.limits.max_bytes,
             max_envelope_bytes=self.largest_bytes,

@@ -10,11 +10,14 @@ LONGEST_HOURS = 8_760
 # Limit on stored messages per topic. Each history request scans them all, which blocks the event loop.
 MAX_MESSAGES = 10_000
 MAX_BYTES = 64 << 20  # The size is capped because a topic's whole history is held in memory.
-MAX_TOMBSTONES = 10_000
+MAX_TOMBSTONES = 10_000  # We remember the evicted messages of this many sources.
+MAX_HOLES = 16  # Among the evicted numbers of a source, we remember this many ranges that never arrived.
+# We fetch messages that are dated this far ahead: clocks may differ by a day, and an hour is slack.
+AHEAD_MS = 25 * 3_600_000
 
 
 class HistoryLimits(Struct, frozen=True):
-    """Retention limits for one topic's message history. Exceeding a limit evicts the oldest messages."""
+    """Retention limits for one topic's message history."""
 
     hours: Annotated[int, Meta(ge=1, le=LONGEST_HOURS)]
     max_messages: Annotated[int, Meta(ge=1, le=MAX_MESSAGES)]

@@ -20,7 +20,10 @@ CURSOR_BYTES = 46
 
 
 class HistoryParams(Params):
-    """How much of a topic's history this node keeps and fetches. The oldest messages are deleted first."""
+    """How much of a topic's history this node keeps and fetches.
+
+    A full history deletes the oldest message of the author that takes most.
+    """
 
     hours: Annotated[
         int, Meta(ge=1, le=LONGEST_HOURS, description="Maximum age of a message, by its author's time.")

@@ -155,6 +155,13 @@ class ShutdownResult(Result):
             "neighbour."
         ),
     ]
+    storage_error: Annotated[
+        str | None,
+        Meta(
+            description="null: nothing remained to be saved. Otherwise the cause and its remedy, as text: "
+            "the profile lacks the latest history, topics or peers."
+        ),
+    ]
 
 
 class PingResult(Result):
@@ -224,12 +231,19 @@ async def _shutdown_result(call: Call, stopping: Awaitable[ShutdownReport | None
     report = await stopping
     if report is None:
         is_graceful = not call.server.has_node
-        return ShutdownResult(graceful=is_graceful, left_topics=0, closed_connections=0, unsent_messages=0)
+        return ShutdownResult(
+            graceful=is_graceful,
+            left_topics=0,
+            closed_connections=0,
+            unsent_messages=0,
+            storage_error=None if is_graceful else "the node did not stop in order, so it may not have saved",
+        )
     return ShutdownResult(
         graceful=report.graceful,
         left_topics=report.left_topics,
         closed_connections=report.closed_connections,
         unsent_messages=report.unsent_messages,
+        storage_error=report.storage_error,
     )
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.storage.profile import backup_path
-from kukuri_sidecar.node.storage.salvage_sqlite import check_pages, salvage_rows
+from kukuri_sidecar.node.storage.sqlite_damage import check_pages, is_damage, readable_rows
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.pkarr import SignedPacket, decode_signed_packet
 
@@ -36,12 +36,6 @@ _SELECT = """
 SELECT CAST(signature AS BLOB), CAST(timestamp_us AS INTEGER), CAST(dns AS BLOB)
 FROM packets WHERE key = ? AND put_ms > ?
 """
-# Inserts a row recovered from a corrupt database, unless its key already has a newer row. Recovery can find
-# outdated rows, because SQLite leaves deleted data in free pages.
-_INSERT_SALVAGED = """
-REPLACE INTO packets SELECT ?, ?, ?, ?, ?
-WHERE NOT EXISTS (SELECT 1 FROM packets WHERE key = ? AND timestamp_us > ?)
-"""
 
 _log = logging.getLogger(__name__)
 
@@ -60,7 +54,7 @@ class PacketStore:
         try:
             self._db = _connect(path)
         except sqlite3.DatabaseError as exc:
-            if path is None or not _is_damage(exc) or not _repair(path):
+            if path is None or not is_damage(exc) or not _repair(path):
                 raise
             self._db = _connect(path)
         self._count: int
@@ -143,11 +137,6 @@ def _connect(path: Path | None) -> sqlite3.Connection:
     return database
 
 
-def _is_damage(exc: sqlite3.DatabaseError) -> bool:
-    """Return whether ``exc`` indicates a corrupt database, as opposed to a locked file or a full disk."""
-    return not isinstance(exc, sqlite3.OperationalError) or exc.sqlite_errorcode == sqlite3.SQLITE_ERROR
-
-
 # Results are cached, because verifying a signature is much slower than reading a row.
 @lru_cache(maxsize=1024)
 def _is_signed(*columns: object) -> bool:
@@ -168,8 +157,12 @@ def _repair(path: Path) -> bool:
 
     with closing(sqlite3.connect("")) as rebuilt:  # An empty name selects a temporary file.
         rebuilt.executescript(_SCHEMA)
-        intact = (row for row in salvage_rows(path) if _is_signed(*row[:-1]))
-        rebuilt.executemany(_INSERT_SALVAGED, ((*row, row[0], row[2]) for row in intact))
+        intact = (
+            row
+            for row in readable_rows(path, "packets", "1")
+            if _is_signed(*row[:-1]) and row[-1] is not None
+        )
+        rebuilt.executemany("REPLACE INTO packets VALUES (?, ?, ?, ?, ?)", intact)
         rebuilt.commit()
         (count,) = rebuilt.execute("SELECT count(*) FROM packets").fetchone()
         with path.open("rb") as file:
@@ -182,7 +175,7 @@ def _repair(path: Path) -> bool:
             _copy_database(rebuilt, path)
         except sqlite3.DatabaseError as exc:
             # SQLite cannot write to a file with a corrupt header, so empty the file and retry.
-            if not _is_damage(exc):
+            if not is_damage(exc):
                 raise
             os.truncate(path, 0)
             _copy_database(rebuilt, path)

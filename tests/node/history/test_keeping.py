@@ -1,0 +1,135 @@
+"""What members keep and fetch beside chatty authors, wrong clocks, slow hosts and locked files."""
+
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import anyio
+import pytest
+from msgspec.structs import replace
+
+from kukuri_sidecar.node.history.topic_history import EXPIRY_S, UNREAD_WAIT_S
+from kukuri_sidecar.proto.history.exchange import REFRESH_S
+from kukuri_sidecar.wire.envelope import parse_envelope, seal
+from kukuri_sidecar.wire.history import HistoryPage, decode_history
+from sim.keepers import DAY, Member, Village
+from sim.nodes import TOPIC
+
+pytestmark = pytest.mark.anyio
+
+HOUR_MS = 3_600_000
+
+
+def store(member: Member, payload: bytes, seq: int = 1, ahead_ms: int = 0, flags: int = 0) -> None:
+    """Put a message into the member's history without gossip."""
+    ts_ms = member.wall_ms() + ahead_ms
+    content = seal(member.secret, TOPIC, payload, ts_ms=ts_ms, session=1, seq=seq, flags=flags)
+    assert member.history._open[TOPIC].record(content, parse_envelope(content))
+
+
+def files(folder: Path) -> list[Path]:
+    return list(folder.glob("*.sqlite"))
+
+
+def served(member: Member) -> int:
+    return sum(len(one.contents) for one in map(decode_history, member.sent) if isinstance(one, HistoryPage))
+
+
+async def test_a_late_joiner_gets_the_quiet_author_and_nothing_twice(
+    village: Village, tmp_path: Path
+) -> None:
+    typist, pointer, typed = await village.talkers(5)
+    moves = [b"%d" % seq for seq in range(1, 1101)]
+    for seq, payload in enumerate(moves, 1):
+        store(pointer, payload, seq)
+    await typist.kill()
+    village.skip(hours=1)
+    late = await village.member(9, tmp_path)
+    await late.enter(pointer, limits=replace(DAY, max_messages=20))
+    await anyio.sleep(10)
+    assert late.kept == late.received[::-1] == typed + moves[-15:]
+    await late.enter(limits=replace(DAY, max_messages=10))
+    await anyio.sleep(1)
+    await late.kill()
+    late = await village.member(9, tmp_path)
+    await late.enter(pointer)
+    await anyio.sleep(30)
+    assert (late.kept, late.received) == (typed + moves[-5:], [])
+
+
+@pytest.mark.parametrize("ahead_h", [-23.9, 24])
+async def test_an_author_with_a_wrong_clock_reaches_late_joiners(village: Village, ahead_h: float) -> None:
+    keeper, late = await village.member(), await village.member()
+    await keeper.enter()
+    store(keeper, b"odd date", ahead_ms=round(ahead_h * HOUR_MS))
+    await late.enter(keeper)
+    await anyio.sleep(5)
+    assert late.received == late.kept == [b"odd date"]
+
+
+@pytest.mark.parametrize(("leads_s", "left"), [((), 1), ((2e5,), 1), ((0, 2e5), 1), ((0, 0, 2e5), 0)])
+async def test_most_peers_must_confirm_a_date_that_deletes(
+    village: Village, leads_s: tuple, left: int
+) -> None:
+    member = await village.member()
+    member.history._ahead_s = lambda: leads_s
+    await member.enter()
+    store(member, b"old")
+    village.skip(hours=48)
+    await anyio.sleep(2 * EXPIRY_S)
+    assert (member.kept, member.history.fill()["history_messages"][0]) == ([], left)
+
+
+async def test_a_live_only_message_is_neither_taken_nor_fetched_again(village: Village) -> None:
+    released, ours, _ = await village.talkers(0)
+    store(released, b"cursor", flags=0x04)
+    await anyio.sleep(2 * REFRESH_S + 10)
+    assert (ours.received, ours.kept, served(released)) == ([], [], 1)
+    assert ours.peers.reputation.of(released.id).faults == {}
+
+
+async def test_an_announced_message_is_saved_at_once_and_fetched(village: Village, tmp_path: Path) -> None:
+    author, reader = await village.member(folder=tmp_path), await village.member()
+    await author.enter()
+    await reader.enter(author)
+    await anyio.sleep(5)
+    store(author, b"written alone")
+    author.history._open[TOPIC].announce()
+    await anyio.sleep(0.01)
+    assert [b"written alone" in file.read_bytes() for file in files(tmp_path)] == [True]
+    await anyio.sleep(2)
+    assert reader.received == [b"written alone"]
+
+
+async def test_pages_wait_for_a_slow_host(village: Village) -> None:
+    a, _, said = await village.talkers(30)
+    village.skip(hours=1)
+    slow = await village.member()
+    slow.topics.host_has_room = lambda _: False
+    await slow.enter(a)
+    await anyio.sleep(20)
+    assert slow.received == []
+    slow.topics.host_has_room = lambda _: True
+    await anyio.sleep(5)
+    assert slow.received == said[::-1]
+
+
+@pytest.mark.parametrize("beyond_s", [-10, 10])
+async def test_fetching_waits_a_while_for_a_locked_file(
+    village: Village, tmp_path: Path, beyond_s: int
+) -> None:
+    a, _, said = await village.talkers(3)
+    village.skip(hours=1)
+    first = await village.member(9, tmp_path)
+    await first.enter(a)
+    await anyio.sleep(5)
+    await first.kill()
+    await anyio.sleep(60)
+    second = await village.member(9, tmp_path)
+    with closing(sqlite3.connect(*files(tmp_path))) as other, pytest.MonkeyPatch.context() as patch:
+        patch.setattr("kukuri_sidecar.node.history.database.LOCK_WAIT_S", 0)
+        other.execute("BEGIN EXCLUSIVE")
+        await second.enter(a)
+        await anyio.sleep(UNREAD_WAIT_S + beyond_s)
+    await anyio.sleep(10)
+    assert (second.kept, second.received) == (said, said[::-1] if beyond_s > 0 else [])
