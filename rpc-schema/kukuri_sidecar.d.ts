@@ -462,7 +462,7 @@ export interface HistoryMessage {
   author_time_ms: number;
 }
 
-/** How much of a topic's history this node keeps and fetches. The oldest messages are deleted first. */
+/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. */
 export interface HistoryParams {
   /** Maximum age of a message, by its author's time. Default: 24. */
   hours?: number;
@@ -1231,6 +1231,8 @@ export interface ShutdownResult {
   closed_connections: number;
   /** Number of queued messages that were never sent, because their topic had no neighbour. */
   unsent_messages: number;
+  /** null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers. */
+  storage_error: string | null;
 }
 
 /** The result of publishing this node's addresses to one destination, such as the DHT. */

@@ -429,7 +429,7 @@ class HistoryMessage(TypedDict, total=False):
     """Unix time in milliseconds at which the author signed it, by the author's clock."""
 
 class HistoryParams(TypedDict, total=False):
-    """How much of a topic's history this node keeps and fetches. The oldest messages are deleted first."""
+    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most."""
     hours: int
     """Maximum age of a message, by its author's time."""
     max_messages: int
@@ -1135,6 +1135,8 @@ class ShutdownResult(TypedDict, total=False):
     """Number of connections that were closed."""
     unsent_messages: Required[int]
     """Number of queued messages that were never sent, because their topic had no neighbour."""
+    storage_error: Required[str | None]
+    """null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers."""
 
 class SinkResult(TypedDict, total=False):
     """The result of publishing this node's addresses to one destination, such as the DHT."""

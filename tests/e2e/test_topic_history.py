@@ -106,7 +106,7 @@ async def test_a_restart_a_damaged_file_and_leaving(tmp_path: Path) -> None:
     files(tmp_path)[0].write_bytes(b"garbage" * 100)
     async with node(data_dir=str(tmp_path)) as host:
         assert (await kept(host, damaged), await kept(host, sound)) == ([], [b"hello"])
-        assert [file.suffix for file in files(tmp_path)] == [".corrupt", ".sqlite"]
+        assert [file.suffix for file in files(tmp_path)] == [".sqlite", ".corrupt", ".sqlite"]
         for topic in topics:
             await host.call("topic.leave", topic_id=topic)
         assert files(tmp_path) == []

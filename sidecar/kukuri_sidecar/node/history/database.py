@@ -6,8 +6,10 @@ import logging
 import os
 import sqlite3
 import stat
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from itertools import islice
+from typing import TypeVar
 
 from kukuri_sidecar.errors import StorageError
 from kukuri_sidecar.node.storage.profile import Profile
@@ -17,6 +19,8 @@ from kukuri_sidecar.wire.hashes import content_hash
 
 # We wait only briefly for a lock, because the other topics and the shutdown wait behind us.
 LOCK_WAIT_S = 0.05
+# Rows per statement. Each statement hands the interpreter lock to the event loop, at the cost of a switch.
+BATCH_ROWS = 32
 
 _SETUP = """
 PRAGMA secure_delete = ON;
@@ -30,6 +34,7 @@ _TROUBLES: dict[int | None, Trouble] = {
     sqlite3.SQLITE_FULL: Trouble.FULL,
 }
 
+_T = TypeVar("_T")
 _log = logging.getLogger(__name__)
 
 
@@ -90,10 +95,13 @@ class HistoryDatabase:
                     saved = dict(database.execute("SELECT position, length(envelope) FROM messages"))
                     removed = [position for position in saved if position not in rows]
                     rows = {key: content for key, content in rows.items() if saved.get(key) != len(content)}
-                database.executemany("DELETE FROM messages WHERE position = ?", zip(removed))
-                # Generators let the event loop take the interpreter lock between two rows.
-                checked = ((*row, _checksum(*row)) for row in rows.items())
-                database.executemany("REPLACE INTO messages VALUES (?, ?, ?)", checked)
+                for batch in _batches(removed):
+                    marks = ",".join("?" * len(batch))
+                    database.execute(f"DELETE FROM messages WHERE position IN ({marks})", batch)  # noqa: S608
+                for pairs in _batches(rows.items()):
+                    marks = ",".join(["(?,?,?)"] * len(pairs))
+                    values = [value for row in pairs for value in (*row, _checksum(*row))]
+                    database.execute(f"REPLACE INTO messages VALUES {marks}", values)  # noqa: S608
         except _ERRORS as exc:
             self.trouble = _trouble(exc)
             if is_damage(exc):
@@ -130,6 +138,12 @@ class HistoryDatabase:
         )
         _log.warning("%s", self.warning)
         self._is_damaged = True
+
+
+def _batches(items: Iterable[_T]) -> Iterator[list[_T]]:
+    remaining = iter(items)
+    while batch := list(islice(remaining, BATCH_ROWS)):
+        yield batch
 
 
 def _checksum(position: bytes, envelope: bytes) -> bytes:

@@ -14,7 +14,8 @@ from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.history.database import HistoryDatabase
 from kukuri_sidecar.node.storage.profile import Profile
 from kukuri_sidecar.node.storage.trouble import Trouble
-from kukuri_sidecar.proto.history.archive import Archive
+from kukuri_sidecar.proto.history.archive import TOMBSTONE, Archive
+from kukuri_sidecar.wire.history import position_at
 
 _log = logging.getLogger(__name__)
 
@@ -44,10 +45,10 @@ class Saver:
 
     def load(self, now: float) -> bool:
         """Fill the archive; return whether a save is due. Blocks: call it in a thread."""
-        self._archive.merge(self._main.load(), now, self._wall_ms())
-        if spare_rows := self._spare.load():
+        self._archive.merge(_rows_of(self._main), now, self._wall_ms())
+        if spare_rows := _rows_of(self._spare):
             self._archive.merge(spare_rows, now, self._wall_ms())
-        return bool(spare_rows or self._main.trouble or self._spare.trouble)
+        return bool(spare_rows or self.warning or self._main.trouble or self._spare.trouble)
 
     async def save(self, *, is_retry: bool) -> bool:
         """Write the archive's changes; return False if a retry is needed.
@@ -57,7 +58,7 @@ class Saver:
         main, spare = self._main, self._spare
         for database in (main, spare):
             if database.is_unread and is_retry:
-                rows = await anyio.to_thread.run_sync(database.load)
+                rows = await anyio.to_thread.run_sync(_rows_of, database)
                 self._archive.merge(rows, anyio.current_time(), self._wall_ms())
         was_current = self._current is main
         if await self._write(main, is_retry):
@@ -85,3 +86,9 @@ class Saver:
         self._current = database
         self._profile.writes += 1
         return True
+
+
+def _rows_of(database: HistoryDatabase) -> dict[bytes, bytes]:
+    rows = database.load()
+    # If damage has cost the floor, the newest tombstone would take its place and block the lost messages.
+    return rows | {position_at(0): TOMBSTONE} if database.warning else rows

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
 from kukuri_sidecar.proto.history.limits import MAX_TOMBSTONES, HistoryLimits
-from kukuri_sidecar.proto.history.shares import Shares, fair_part
+from kukuri_sidecar.proto.history.shares import Shares
+from kukuri_sidecar.proto.history.sorted_lists import insert_sorted, remove_sorted
 from kukuri_sidecar.proto.history.source import Source
 from kukuri_sidecar.wire.history import (
     MAX_RANGES,
@@ -53,7 +54,8 @@ class Archive:
     def merge(self, rows: Mapping[bytes, bytes], now: float, wall_ms: int) -> None:
         """Add the saved ``rows`` of another archive."""
         self._wall_ms = wall_ms
-        tombstones, floors = [], []
+        tombstones: list[bytes] = []
+        floors: list[bytes] = []
         for position, content in sorted(rows.items()):
             name, seq = numbering_of(position)
             if not content:
@@ -170,25 +172,23 @@ class Archive:
 
     def missing(self, request: HistoryRequest) -> list[bytes]:
         """Return the positions of the messages that the requester lacks and has room for, newest first."""
-        lacking = [position for position in self._not_in(request.held) if self._suits(position, request)]
+        rows, start = self.rows, max(request.after, self._window_start)
+        end = position_at(min(request.until_ms + 1, (1 << 8 * TIME_BYTES) - 1))
+
+        def size_of(position: bytes) -> int:
+            size = len(rows[position])
+            return size if start < position < end and size <= request.max_envelope_bytes else 0
+
+        lacking = list(self._not_in(request.held))
         if lacking and (len(self) > request.max_messages or self.size_bytes > request.max_bytes):
             # What the requester holds counts against its limits too.
-            suited = [position for position in reversed(self._kept) if self._suits(position, request)]
-            part = fair_part(((position, 1) for position in suited), request.max_messages)
-            part = fair_part(((one, len(self.rows[one])) for one in suited if one in part), request.max_bytes)
-            lacking = [position for position in lacking if position in part]
-        return sorted(lacking, reverse=True)
+            part = self._shares.fair_part(size_of, request.max_messages, request.max_bytes)
+            return sorted(part.intersection(lacking), reverse=True)
+        return sorted(filter(size_of, lacking), reverse=True)
 
     @property
     def _window_start(self) -> bytes:
         return position_at(self._wall_ms - self.limits.hours * MS_PER_HOUR)
-
-    def _suits(self, position: bytes, request: HistoryRequest) -> bool:
-        return (
-            position > request.after
-            and self._wall_ms - self.limits.hours * MS_PER_HOUR <= time_of(position) <= request.until_ms
-            and len(self.rows[position]) <= request.max_envelope_bytes
-        )
 
     def _not_in(self, held: tuple[SeqRange, ...]) -> Iterator[bytes]:
         ranges: dict[bytes, list[tuple[int, int]]] = {}
@@ -197,7 +197,7 @@ class Archive:
         for name, source in self._sources.items():
             start = 0
             for first, last in (*ranges.get(name, ()), (1 << 32, 0)):
-                yield from (source.entries[seq][1] for seq in source.between(start, first - 1))
+                yield from [source.entries[seq][1] for seq in source.between(start, first - 1)]
                 start = max(start, first, last + 1)
 
     def _source(self, name: bytes) -> Source:
@@ -208,8 +208,8 @@ class Archive:
         entry = (min(time_of(position), self._wall_ms), position, now)
         source = self._source(name)
         source.entries[seq] = entry
-        insort(source.seqs, seq)
-        insort(self._kept, position)
+        insert_sorted(source.seqs, seq)
+        insert_sorted(self._kept, position)
         self._shares.add(entry, len(content))
         self.size_bytes += len(content)
         self._put(position, content)
@@ -218,8 +218,8 @@ class Archive:
         source = self._sources[name]
         entry = source.entries.pop(seq)
         position = entry[1]
-        del source.seqs[bisect_left(source.seqs, seq)]
-        del self._kept[bisect_left(self._kept, position)]
+        remove_sorted(source.seqs, seq)
+        remove_sorted(self._kept, position)
         size = len(self._drop(position))
         self._shares.remove(entry, size)
         self.size_bytes -= size

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
-from collections.abc import Iterable
-from heapq import heapify, heappop, heappush, heapreplace
+from collections.abc import Callable, Iterator
+from heapq import heapify, heappop, heappush, heapreplace, merge
+from itertools import islice
+from operator import itemgetter
 
+from kukuri_sidecar.proto.history.sorted_lists import insert_sorted, remove_sorted
 from kukuri_sidecar.wire.history import TIME_BYTES
 
 _AUTHOR = slice(TIME_BYTES, TIME_BYTES + 32)
@@ -36,24 +38,27 @@ class Shares:
         self._heaps: tuple[list[_Rank], list[_Rank]] = ([], [])
         # For each heap, the authors whose rank may be lower than any that the heap has for them.
         self._grown: tuple[dict[bytes, _Share], dict[bytes, _Share]] = ({}, {})
+        self._totals = [0, 0]  # The count and the bytes of all messages.
+        self._last = _Share()  # The share that grew most recently.
 
     def add(self, entry: Entry, size: int) -> None:
         """Count a message towards its author's share."""
         author = entry[1][_AUTHOR]
         share = self._shares.get(author) or self._shares.setdefault(author, _Share())
-        if share.entries and entry < share.entries[-1]:
-            insort(share.entries, entry)
-        else:
-            share.entries.append(entry)
+        insert_sorted(share.entries, entry)
         share.size_bytes += size
-        self._grown[0][author] = self._grown[1][author] = share
+        self._grown[0][author] = self._grown[1][author] = self._last = share
+        self._totals[0] += 1
+        self._totals[1] += size
 
     def remove(self, entry: Entry, size: int) -> None:
         """Undo ``add``."""
         author = entry[1][_AUTHOR]
         share = self._shares[author]
-        del share.entries[0 if share.entries[0] is entry else bisect_left(share.entries, entry)]
+        remove_sorted(share.entries, entry)
         share.size_bytes -= size
+        self._totals[0] -= 1
+        self._totals[1] -= size
         if not share.entries:
             del self._shares[author]
             for grown in self._grown:
@@ -61,6 +66,10 @@ class Shares:
 
     def oldest_of_largest(self, *, by_bytes: bool) -> bytes:
         """Return the position of the oldest message of the author with the most messages or bytes."""
+        # An author with more than half of the total needs no search. That is the usual case under load.
+        last = self._last
+        if last.entries and 2 * (last.size_bytes if by_bytes else len(last.entries)) > self._totals[by_bytes]:
+            return last.entries[0][1]
         heap, grown = self._heaps[by_bytes], self._grown[by_bytes]
         if len(heap) + len(grown) > 2 * len(self._shares):
             heap[:] = [share.rank(by_bytes) for share in self._shares.values()]
@@ -78,18 +87,24 @@ class Shares:
             else:
                 heapreplace(heap, rank)
 
+    def fair_part(self, size_of: Callable[[bytes], int], most: int, most_bytes: int) -> set[bytes]:
+        """Return the positions that eviction down to these limits would leave.
 
-def fair_part(newest_first: Iterable[tuple[bytes, int]], most: int) -> set[bytes]:
-    """Of (position, weight) pairs, return the positions that eviction down to ``most`` would leave."""
-    taken: dict[bytes, int] = {}
-    ranked = []
-    for position, weight in newest_first:
-        share = taken[position[_AUTHOR]] = taken.get(position[_AUTHOR], 0) + weight
-        ranked.append((share, len(ranked), weight, position))
-    part = set()
-    for _, _, weight, position in sorted(ranked):
-        most -= weight
-        if most < 0:
-            break
-        part.add(position)
-    return part
+        ``size_of(position)`` returns a message's size, or 0 to leave it out.
+        """
+
+        def newest_first(share: _Share) -> Iterator[tuple[int, int, int, bytes, int]]:
+            count = total = 0
+            for _, position, _ in reversed(share.entries):
+                if size := size_of(position):
+                    count, total = count + 1, total + size
+                    yield count, -int.from_bytes(position), total, position, size
+
+        by_count = islice(merge(*map(newest_first, self._shares.values())), most)
+        part = set()
+        for _, _, _, position, size in sorted(by_count, key=itemgetter(2, 1)):
+            most_bytes -= size
+            if most_bytes < 0:
+                break
+            part.add(position)
+        return part
