@@ -475,7 +475,7 @@ export interface HistoryMessage {
   author_time_ms: number;
 }
 
-/** How much of a topic's history this node keeps and fetches. The oldest messages are deleted first. */
+/** How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most. */
 export interface HistoryParams {
   /** Maximum age of a message, by its author's time. Default: 24. */
   hours?: number;
@@ -1244,6 +1244,8 @@ export interface ShutdownResult {
   closed_connections: number;
   /** Number of queued messages that were never sent, because their topic had no neighbour. */
   unsent_messages: number;
+  /** null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers. */
+  storage_error: string | null;
 }
 
 /** The result of publishing this node's addresses to one destination, such as the DHT. */
@@ -1484,7 +1486,7 @@ export interface TopicMessageEvent {
   author_session: number | null;
   /** Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed. */
   author_seq: number | null;
-  /** true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after a later one of its session was delivered. */
+  /** true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after its place in the order had passed. */
   late: boolean;
   /** Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed. */
   author_time_ms: number | null;

@@ -442,7 +442,7 @@ class HistoryMessage(TypedDict, total=False):
     """Unix time in milliseconds at which the author signed it, by the author's clock."""
 
 class HistoryParams(TypedDict, total=False):
-    """How much of a topic's history this node keeps and fetches. The oldest messages are deleted first."""
+    """How much of a topic's history this node keeps and fetches. A full history deletes the oldest message of the author that takes most."""
     hours: int
     """Maximum age of a message, by its author's time."""
     max_messages: int
@@ -1148,6 +1148,8 @@ class ShutdownResult(TypedDict, total=False):
     """Number of connections that were closed."""
     unsent_messages: Required[int]
     """Number of queued messages that were never sent, because their topic had no neighbour."""
+    storage_error: Required[str | None]
+    """null: nothing remained to be saved. Otherwise the cause and its remedy, as text: the profile lacks the latest history, topics or peers."""
 
 class SinkResult(TypedDict, total=False):
     """The result of publishing this node's addresses to one destination, such as the DHT."""
@@ -1373,7 +1375,7 @@ class TopicMessageEvent(EventHeader, total=False):
     author_seq: Required[int | None]
     """Number of the message among those of its author in this topic and session, counted from 1 without gaps; null if the message is not signed."""
     late: Required[bool]
-    """true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after a later one of its session was delivered."""
+    """true: the message is not live, and may be out of order. It comes from a neighbour's history (newest first, see `history` of `topic.join`), is more than 2 min old, or has arrived after its place in the order had passed."""
     author_time_ms: Required[int | None]
     """Unix time in milliseconds at which the author signed the message, by the author's clock; null if the message is not signed."""
 

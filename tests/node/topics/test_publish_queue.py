@@ -11,7 +11,13 @@ from kukuri_sidecar.events import Event, TopicPublishedEvent
 from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.node.topics.envelopes import Series
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue, QueuedMessage
-from kukuri_sidecar.node.topics.receipts import CONFIRM_NEIGHBORS, MAX_OPEN_RECEIPTS, RECEIPT_TIMEOUT_S, Receipt, Receipts
+from kukuri_sidecar.node.topics.receipts import (
+    CONFIRM_NEIGHBORS,
+    MAX_OPEN_RECEIPTS,
+    RECEIPT_TIMEOUT_S,
+    Receipt,
+    Receipts,
+)
 from kukuri_sidecar.proto.delivery.clocks import MAX_AGE_MS, MAX_AHEAD_MS
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
@@ -207,7 +213,9 @@ async def test_every_queued_message_has_exactly_one_fate(
                 refused += 1
                 assert len(queue) == MAX_QUEUED_MESSAGES
         elif action < 0.77:
-            taken += [int.from_bytes(item.message_id, "big") for item in take_all(queue, anyio.current_time())]
+            taken += [
+                int.from_bytes(item.message_id, "big") for item in take_all(queue, anyio.current_time())
+            ]
         elif action < 0.78:
             queue.fail_all()
         else:

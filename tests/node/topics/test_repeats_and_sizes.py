@@ -6,7 +6,7 @@ from random import Random
 import anyio
 import pytest
 
-from kukuri_sidecar.errors import DuplicateMessage, RateLimited
+from kukuri_sidecar.errors import DuplicateMessage
 from kukuri_sidecar.events import NeighborDownEvent, TopicPublishedEvent
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest

@@ -9,15 +9,21 @@ import anyio
 import pytest
 
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, NoNeighbors, RateLimited
-from kukuri_sidecar.events import Event, NeighborUpEvent, TopicGapEvent, TopicInvalidEvent, TopicPublishedEvent
+from kukuri_sidecar.events import (
+    Event,
+    NeighborUpEvent,
+    TopicGapEvent,
+    TopicInvalidEvent,
+    TopicPublishedEvent,
+)
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
+from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.delivery.repair import HOLD_S
 from kukuri_sidecar.proto.delivery.state import TICK_S
 from kukuri_sidecar.proto.delivery.topic import BURST_S
-from kukuri_sidecar.wire.delivery import Flaw
-from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.gossip.events import Broadcast
+from kukuri_sidecar.wire.delivery import Flaw
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import Gossip, Graft
 from kukuri_sidecar.wire.hashes import message_id
@@ -208,7 +214,9 @@ async def test_a_copy_is_known_before_it_is_judged(attacked: list[Node]) -> None
     assert b.info.invalid == 0
 
 
-async def test_an_author_that_floods_is_cut_to_the_topics_rate_and_nobody_else_is(attacked: list[Node]) -> None:
+async def test_an_author_that_floods_is_cut_to_the_topics_rate_and_nobody_else_is(
+    attacked: list[Node],
+) -> None:
     a, m, b, c = attacked
     await b.topics.join(JoinRequest(TOPIC, None, (), None, None, author_per_s=20))
     for seq in range(1, 401):
