@@ -1,4 +1,4 @@
-"""Sidecars with wrong clocks: they are still found by id, and are told why their messages are refused."""
+"""Sidecars with wrong clocks: they are still found by id, still talk, and are told of the difference."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ async def test_publishing_fails_if_a_later_record_cannot_be_replaced(tmp_path: P
 
 
 @pytest.mark.parametrize("ahead_s", [100, -100])
-async def test_messages_of_the_faster_clock_are_refused_and_both_are_told_why(ahead_s: int) -> None:
+async def test_members_whose_clocks_differ_talk_and_are_told(ahead_s: int) -> None:
     signed, unsigned = new_topic(), new_topic()
     async with node_ahead(ahead_s) as wrong, node() as right:
         fast, slow = (wrong, right) if ahead_s > 0 else (right, wrong)
@@ -90,9 +90,7 @@ async def test_messages_of_the_faster_clock_are_refused_and_both_are_told_why(ah
                 "warn",
                 "clocks_differ",
             )
-        assert await fate(fast, signed) == ("refused", 0)
-        await slow.wait("topic.invalid", reason="from_the_future")
-        for sender, receiver, topic in ((slow, fast, signed), (fast, slow, unsigned)):
+        for sender, receiver, topic in ((slow, fast, signed), (fast, slow, signed), (fast, slow, unsigned)):
             assert await fate(sender, topic) == ("acked", 1)
             await receiver.wait_messages(topic, 1)
 

@@ -7,10 +7,12 @@ from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path
 
+import anyio
 import pytest
 
 from kukuri_sidecar.terminal.backlog import PAGE_MESSAGES, in_authors_order
 from peers import released
+from peers.sidecar import node
 from terminal.test_commands import run, terminal
 
 CHAT = ("chat", "holiday")
@@ -89,6 +91,20 @@ def test_the_order_is_the_authors(rows: list[tuple[str, int, int, int]]) -> None
         assert in_authors_order(arrivals) == said
 
 
+def test_plain_chat_and_a_signed_program_hear_each_other() -> None:
+    async def program(ticket: str, ann) -> None:
+        async with node() as host:
+            joined = await host.call("topic.join", topic=CHAT[1], mode="signed", bootstrap=[ticket])
+            await host.publish(joined["topic_id"], b"from a guide", if_isolated="queue")
+            await anyio.to_thread.run_sync(ann.until, "from a guide")
+            ann.type("heard you\n")
+            (payload,) = await host.wait_messages(joined["topic_id"], 1)
+            assert json.loads(payload) == {"name": "ann", "text": "heard you"}
+
+    with terminal(*CHAT, "--name", "ann") as ann:
+        anyio.run(program, ann.until(TICKET)[1], ann)
+
+
 @pytest.mark.long
 def test_chat_talks_with_the_released_chat() -> None:
     with terminal(*CHAT, "--name", "old", program=released.command()) as old:
@@ -104,7 +120,7 @@ def test_chat_talks_with_the_released_chat() -> None:
             new.type("signed\n")
             old.until("new.*signed")
             old.type("unsigned\n")
-            new.until("writes without a signature")
+            new.until("old.*unsigned")
 
 
 @pytest.mark.long

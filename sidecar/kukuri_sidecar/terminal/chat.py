@@ -24,7 +24,6 @@ from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
 SHORT = 10
-UNSIGNED = "somebody here writes without a signature and is not shown; ask them to use --history too"
 
 
 class Chat:
@@ -58,14 +57,16 @@ class Chat:
 
     def _show_event(self, event: Json) -> None:
         if event["type"] == "topic.message":
-            if event["late"]:
+            if event["late"] and self._has_history:
                 self.backlog.on_late_message()
             elif not (self._has_history and event["message_id"] in self._shown_ids):
                 self._show_message(event)
         elif self._as_json:
             print_json(event)
-        elif self._has_history and event["type"] == "topic.invalid" and event["reason"] == "unsigned":
-            self.say(UNSIGNED, style="yellow")
+        elif event["type"] == "topic.gap" and event["keep"]:
+            count = event["last_seq"] - event["first_seq"] + 1
+            lines = "1 line" if count == 1 else f"{count} lines"
+            self.say(f"{lines} of {event['author'][:SHORT]} did not arrive", style="yellow")
         elif event["type"] in ("topic.neighbor_up", "topic.neighbor_down"):
             sign = "+" if event["type"].endswith("up") else "-"
             self.say(f"{sign} {event['endpoint_id'][:SHORT]}", style="dim")
@@ -76,7 +77,8 @@ class Chat:
             print_json(message)
             return
         name, text = _read(message)
-        time = f"{_local_time(message['author_time_ms'])} " if self._has_history else ""
+        time_ms = message["author_time_ms"]
+        time = f"{_local_time(time_ms)} " if self._has_history and time_ms is not None else ""
         self.say(f"{time}{name}  ", text, style="bold cyan")
 
     def show_history(self, host: Host, topic_id: str) -> None:
@@ -123,6 +125,7 @@ class Chat:
                 topic_id=topic_id,
                 payload_b64=b64encode(payload).decode(),
                 if_isolated="queue",
+                if_busy="wait",
                 confirm=True,
             )["message_id"]
             with self._printing:
@@ -150,9 +153,8 @@ def run(arguments: argparse.Namespace) -> int:
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
-        # History is opt-in, because it needs the topic mode "signed". That mode rejects the unsigned messages
-        # of peers that run `chat` without --history.
-        options = {"mode": "signed", "history": HISTORY} if arguments.history else {}
+        # The `chat` of release 0.1.0 does not sign.
+        options = {"mode": "signed", "allow_unsigned": True, "history": HISTORY if arguments.history else None}
         topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
             "topic_id"
         ]

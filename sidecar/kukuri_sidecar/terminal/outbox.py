@@ -17,7 +17,8 @@ NOBODY = (
 # Key: the delivery state in a ``topic.published`` event. Value: the explanation for the user.
 CAUSES = {
     "expired": f"nobody confirmed receipt within {DELIVERY_S:.0f} s",
-    "refused": "the other members' clocks differ from yours; run `kukuri-sidecar doctor`",
+    "refused": "the other members reject it, perhaps for your clock; run `kukuri-sidecar doctor`",
+    "stored": f"nobody confirmed receipt within {DELIVERY_S:.0f} s, though the history still has it",
     "failed": "the chat ended before anybody confirmed receipt",
 }
 
