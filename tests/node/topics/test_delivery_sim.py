@@ -1,8 +1,14 @@
 """A few seeds of `make sim-delivery`. `python -m sim.delivery --seed N -v` explains a failure."""
 
+from pathlib import Path
+from random import Random
+
 import pytest
 
 from sim.delivery import simulate
+from sim.delivery_plan import START_S, Plan, Talk
+from sim.delivery_run import Run
+from sim.judge import judge
 
 
 @pytest.mark.parametrize("number", [0, 11, 12, 16, 18, 24])
@@ -10,3 +16,16 @@ def test_hosts_see_the_delivery_contract_kept(number: int) -> None:
     verdict = simulate(number)
     assert verdict.faults == []
     assert verdict.counts["heard"]
+
+
+@pytest.mark.anyio
+async def test_5000_messages_at_1000_a_second_are_never_held_back(rng: Random, tmp_path: Path) -> None:
+    talk = Talk(0, START_S, 5000, per_s=1000, max_bytes=256, keep_share=1, confirm_share=0)
+    plan = Plan(
+        True, False, False, loss=0, bytes_per_s=100e6, joins_at=[0, 0], clocks_ms=[0, 0], talks=[talk]
+    )
+    run = Run(plan, rng, tmp_path)
+    await run.play()
+    verdict = judge(run.hosts, is_mild=True)
+    assert (verdict.faults, verdict.counts) == ([], {"heard": 5000})
+    assert run.hosts[0].sent[-1].at < START_S + 5  # in virtual time; one refusal would cost 20 ms
