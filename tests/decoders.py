@@ -16,7 +16,6 @@ from kukuri_sidecar.wire.compact import NODE6_BYTES, NODE_BYTES, decode_nodes, d
 from kukuri_sidecar.wire.dns_message import decode_message
 from kukuri_sidecar.wire.dns_query import decode_question
 from kukuri_sidecar.wire.endpoint_info import parse_packet
-from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.gossip_messages import FrameReader, decode, decode_with_trailer
 from kukuri_sidecar.wire.hashes import derive_topic_id
@@ -79,7 +78,6 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "whereabouts": decode_whereabouts,
     "capabilities": decode_capabilities,
     "envelope": parse_envelope,
-    "delivery": decode_delivery,
     "bencode": bencode.decode,
     "krpc": krpc_decode.decode,
     "compact_peer": decode_peer,

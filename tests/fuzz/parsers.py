@@ -14,6 +14,7 @@ from decoders import BYTES, ENDPOINT_ID, TEXT
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.net.websocket import WebSocket, WebSocketEnded
 from kukuri_sidecar.wire import bencode, hpke
+from kukuri_sidecar.wire.delivery import decode_delivery
 from kukuri_sidecar.wire.direct import decode_direct
 from kukuri_sidecar.wire.history import decode_history
 from kukuri_sidecar.wire.ids import TopicId
@@ -90,6 +91,7 @@ PARSERS: dict[str, Target] = {
     for name, target in {
         **{name: _decoder(decode) for name, decode in BYTES.items()},
         **{f"text_{name}": _text_decoder(decode) for name, decode in TEXT.items()},
+        "delivery": _decoder(decode_delivery),
         "direct": _decoder(decode_direct),
         "history": _decoder(decode_history),
         "roster": _decoder(_roster),

@@ -15,7 +15,7 @@ from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.rpc.methods import METHODS
-from kukuri_sidecar.wire import direct
+from kukuri_sidecar.wire import delivery, direct
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
 from kukuri_sidecar.wire.dns_query import encode_question
@@ -83,6 +83,17 @@ _Z32 = encode_zbase32(SECRET.endpoint_id)
 _PATH = f"/{_Z32}".encode()
 SEEDS = {
     "hello": [encode_hello(HelloAnswer(1, DuplicateIdStatus.NONE, 2, 3))],
+    "delivery": [
+        body
+        for message in (
+            delivery.Hello(True, False, 4096, 2),
+            delivery.Status((delivery.Report(bytes(36), True, 1, 3, 2, 5),)),
+            delivery.Request(bytes(36), ((2, 3),)),
+            delivery.Page((b"ab", b"c")),
+            delivery.Verdicts(((bytes(32), None),)),
+        )
+        for body in delivery.encode_delivery(message, 4096)
+    ],
     "direct": [
         direct.encode_direct(direct.DirectGreeting(1)),
         direct.encode_direct(direct.DirectWelcome(1, 2)),

@@ -154,7 +154,11 @@ def run(arguments: argparse.Namespace) -> int:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
         # The `chat` of release 0.1.0 does not sign.
-        options = {"mode": "signed", "allow_unsigned": True, "history": HISTORY if arguments.history else None}
+        options = {
+            "mode": "signed",
+            "allow_unsigned": True,
+            "history": HISTORY if arguments.history else None,
+        }
         topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
             "topic_id"
         ]

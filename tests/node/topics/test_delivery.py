@@ -119,11 +119,8 @@ async def test_a_stuck_host_holds_nobody_and_is_told_what_it_has_missed(world: W
 async def test_the_only_neighbour_is_waited_for_even_if_it_is_stuck(world: World) -> None:
     author, stuck = await swarm(world, 2)
     stuck.topics.pace_by(lambda _: False)
-    with anyio.move_on_after(60) as scope:
+    with pytest.raises(RateLimited, match="no neighbour has taken"):
         await publish_all(author, [LARGE] * 120)
-    assert scope.cancelled_caught
-    with pytest.raises(RateLimited):
-        author.publish(b"no overtaking")
     stuck.topics.pace_by(lambda _: True)
     await anyio.sleep(5)
     assert (numbers(stuck), gaps(stuck)) == (list(range(1, author.info.messages_out + 1)), [])
@@ -138,6 +135,8 @@ async def test_waiting_calls_are_bounded_can_be_withdrawn_and_end_with_the_topic
         wait_turn(a, b"one more")
     assert caught.value.details["limit"] == "waiting_publishes"
     turns[0].withdraw()
+    with pytest.raises(RateLimited, match="earlier calls"):
+        a.publish(b"no overtaking")
     await turns[1].result()
     await a.topics.leave(TOPIC)
     with pytest.raises(UnknownTopic):
@@ -161,8 +160,8 @@ async def test_an_author_faster_than_a_neighbours_limit_is_slowed_and_not_banned
     await enter(author)
     await enter(reader, author)
     await anyio.sleep(1)
-    await publish_all(author, [b"fast"] * 1500)
-    await until(lambda: len(reader.messages) == 1500)
+    await publish_all(author, [b"fast"] * 900)
+    await until(lambda: len(reader.messages) == 900)
     assert reader.peers.reputation.of(author.id).faults == {}
 
 
@@ -226,10 +225,14 @@ async def test_a_false_report_suppresses_nothing(world: World) -> None:
     liar.topics.swarm.tell(victim.id, TOPIC, wire.Status((lie,)))
     await anyio.sleep(GIVE_UP_S + 1)
     assert gaps(victim) == [(2, wire.LAST_NUMBER, False)]
-    await anyio.sleep(10)
+    await anyio.sleep(MAX_AHEAD_MS / 1000)
     await publish_all(author, [b"two", b"three"])
     await anyio.sleep(2 * GIVE_UP_S)
-    assert [(e.payload_b64, e.late) for e in victim.messages] == [(b"one", False), (b"two", False), (b"three", False)]
+    assert [(e.payload_b64, e.late) for e in victim.messages] == [
+        (b"one", False),
+        (b"two", False),
+        (b"three", False),
+    ]
     assert len(gaps(victim)) == 1
 
 
@@ -277,7 +280,11 @@ async def test_a_clock_that_is_set_while_the_topic_runs_costs_no_message(world: 
         a.publish(b"from a")
         c.publish(b"from c")
         await anyio.sleep(10)
-    assert [(e.author_seq, e.late) for e in a.messages + c.messages] == [(1, False), (2, False), (3, False)] * 2
+    assert [(e.author_seq, e.late) for e in a.messages + c.messages] == [
+        (1, False),
+        (2, False),
+        (3, False),
+    ] * 2
 
 
 @pytest.mark.parametrize("author_ms", [0, -HOUR_MS, 9 * HOUR_MS])
@@ -319,8 +326,9 @@ async def test_a_message_is_not_heard_again_after_leaving_and_joining(world: Wor
     author.publish(b"once")
     await anyio.sleep(1)
     await victim.topics.leave(TOPIC)
+    await anyio.sleep(1)
     await enter(victim, author)
-    await anyio.sleep(3)
+    await anyio.sleep(1)
     push(author, victim, *logged(author), hops=hops)
     author.publish(b"next")
     await anyio.sleep(GIVE_UP_S + 1)

@@ -66,7 +66,9 @@ def test_sessions_are_bounded_and_claims_evict_no_real_one(beyond: int) -> None:
         log.touch(log.session(TOPIC, b"real %d" % number), float(number))
     for number in range(limits.MAX_UNPROVEN_SESSIONS + beyond):
         log.session(TOPIC, b"claimed %d" % number)
-    assert [bool(log.find(TOPIC, key)) for key in (b"real 0", b"claimed 0", b"real 1")] == [beyond <= 0] * 2 + [True]
+    assert [bool(log.find(TOPIC, key)) for key in (b"real 0", b"claimed 0", b"real 1")] == [
+        beyond <= 0
+    ] * 2 + [True]
     assert (log.forgot_at == 0.0) == (beyond > 0)
 
 

@@ -14,9 +14,12 @@ from kukuri_sidecar.node.topics.publisher import MAX_SENT_AT_ONCE, Outgoing, Pub
 from kukuri_sidecar.node.topics.topic import JoinedTopic
 from kukuri_sidecar.wire.ids import TopicId
 
-MAX_TURNS = 4_096  # Limit on the waiting calls of all topics; each takes about 4 KiB besides its payload.
+MAX_TURNS = 8_192  # Limit on the waiting calls of all topics; each takes about 4 KiB besides its payload.
 # Waiting calls are tried at intervals in this range: in batches, yet soon after a neighbour has caught up.
 LEAST_WAIT_S, MOST_WAIT_S = 0.005, 0.02
+# A line that stands still for this long fails. Otherwise two hosts that read nothing until their own calls
+# are answered would wait for each other for ever.
+STANDSTILL_S = 30.0
 
 
 class Turn:
@@ -83,7 +86,7 @@ class Turns:
                 retry_at_ms=None,
             )
         if topic.topic_id not in self._lines:
-            self._book(topic, LEAST_WAIT_S)
+            self._book(topic, LEAST_WAIT_S, anyio.current_time())
         self._lines.setdefault(topic.topic_id, deque()).append(turn := Turn(message))
         return turn
 
@@ -104,11 +107,11 @@ class Turns:
                 raise
             return MOST_WAIT_S
 
-    def _book(self, topic: JoinedTopic, wait_s: float) -> None:
+    def _book(self, topic: JoinedTopic, wait_s: float, moved_at: float) -> None:
         at = anyio.current_time() + min(max(wait_s, LEAST_WAIT_S), MOST_WAIT_S)
-        self._timer_queue.set(("turn", topic.topic_id), at, partial(self._serve, topic))
+        self._timer_queue.set(("turn", topic.topic_id), at, partial(self._serve, topic, moved_at))
 
-    def _serve(self, topic: JoinedTopic, _now: float) -> None:
+    def _serve(self, topic: JoinedTopic, moved_at: float, now: float) -> None:
         line, wait_s = self._lines[topic.topic_id], 0.0
         for _ in range(min(len(line), MAX_SENT_AT_ONCE)):
             if message := line[0].message:
@@ -121,8 +124,12 @@ class Turns:
                     wait_s = outcome
                     break
                 line[0].end(outcome)
+                moved_at = now
             line.popleft()
+        while line and now >= moved_at + STANDSTILL_S:
+            cause = f"no neighbour has taken a message for {STANDSTILL_S:.0f} s"
+            line.popleft().end(RateLimited(cause, retry_after_ms=1000))
         if line:
-            self._book(topic, wait_s)
+            self._book(topic, wait_s, moved_at)
         else:
             del self._lines[topic.topic_id]

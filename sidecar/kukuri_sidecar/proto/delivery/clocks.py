@@ -81,8 +81,9 @@ class Clocks:
             doubt.nonces.append(nonce)
 
     def is_overdue(self, doubt: Doubt) -> bool:
-        """Return whether to stop waiting; only an author with a log is sure to answer."""
-        return self._topic.running_s >= doubt.since + (DOUBT_S if doubt.session.is_logged else 2 * ASK_S)
+        """Return whether to stop waiting, which we do soon unless it would cost messages that are due."""
+        is_worth_waiting = doubt.session.is_logged and not doubt.session.next
+        return self._topic.running_s >= doubt.since + (DOUBT_S if is_worth_waiting else 2 * ASK_S)
 
     def end(self, doubt: Doubt, now: float) -> None:
         """Stop holding a session's messages."""

@@ -45,12 +45,8 @@ class Intake:
         if not session.top:
             _note_flags(session, envelope)
         flaw = self._clocks.flaw(session, envelope)
-        is_fetched = message.round is None and not message.is_for_neighbors
-        if (
-            flaw
-            and not (is_fetched and session.next)
-            and self._clocks.doubt(session, envelope.seq, message, now)
-        ):
+        # If a later message has fitted, this one is simply old, and its author's clock is not in doubt.
+        if flaw and envelope.seq > session.top and self._clocks.doubt(session, envelope.seq, message, now):
             return UNDECIDED
         return self._admit(session, envelope, message, flaw, now)
 

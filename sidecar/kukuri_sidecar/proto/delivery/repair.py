@@ -146,7 +146,7 @@ def _is_over_rate(topic: TopicState, session: Session, now: float) -> bool:
 def _request(topic: TopicState, session: Session) -> None:
     """Ask one neighbour for the next missing messages, unless another is about to answer."""
     first, running_s = _first_missing(session), topic.running_s
-    if not session.next and session.key in topic.doubts:
+    if session.key in topic.doubts:
         return
     for neighbor in topic.neighbors.values():
         if (asked := neighbor.asked.get(session.key)) and running_s < asked.at + PATIENCE_S:

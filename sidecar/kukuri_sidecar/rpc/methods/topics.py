@@ -219,7 +219,7 @@ class TopicPublishParams(Params):
         Meta(
             description="What to do if messages are published faster than a limit or the neighbours allow. "
             "`error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep "
-            "their order, and up to 4,096 may wait."
+            "their order. Up to 8,192 may wait, and they fail after all if nothing moves for 30 s."
         ),
     ] = "error"
     keep: Annotated[
