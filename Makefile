@@ -100,7 +100,7 @@ quick: setup ##* most tests in a few minutes: those that need no frozen program,
 	$(PY) -m pytest -q -n 4 --dist worksteal -m "not (interop or slow or long or alone or e2e)" \
 		$(addprefix --ignore=tests/,$(NOT_QUICK)) $(ARGS)
 
-released: setup ## unpack and set up the released commit in .cache/released, for comparisons
+released: setup ## unpack and set up the released commits in .cache/released, for comparisons
 	@PYTHONPATH=tests $(PY) -m peers.released
 
 check: setup ##* format, lint, types, import rules, schema drift, dead links

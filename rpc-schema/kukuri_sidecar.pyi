@@ -1390,7 +1390,7 @@ class TopicPublishParams(TypedDict, total=False):
     if_isolated: Literal["error", "queue"]
     """What to do if the topic has no neighbour. `error`: fail with `no_neighbors`. `queue`: keep the message until there is one. A topic with `history` stores it there at once, unless `queue_ttl_ms` is given. Otherwise at most 64 messages per topic wait, in memory."""
     if_busy: Literal["error", "wait"]
-    """What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order, and up to 4,096 may wait."""
+    """What to do if messages are published faster than a limit or the neighbours allow. `error`: fail with `rate_limited`. `wait`: answer once it is this message's turn; calls keep their order. Up to 8,192 may wait, and they fail after all if nothing moves for 30 s."""
     keep: bool
     """false: the message is live only, like a cursor position, and no history keeps it."""
     queue_ttl_ms: int | None

@@ -1,4 +1,4 @@
-"""What hosts see of the delivery contract when members lag, lie or replay. Mere faults: test_delivery_sim.py."""
+"""What hosts see of the delivery contract when members lag, lie or replay."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ MAX_BACKLOG_BYTES = 512 * 1024
 MAX_EARLY_FRAMES = 16_384
 # A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
 # bans a peer that stays above 1,100 frames.
-RELEASED_PUSH_PER_S = 500.0
+RELEASED_PUSH_PER_S = 200.0
 BAD_FRAME_CODE = 1
 # iroh-gossip closes connections with this reason phrase and error code 0.
 CLOSE_GOODBYE = "close from disconnect"

@@ -6,7 +6,7 @@ and answer on. So no neighbour can make a recording look fresh, and no node adju
 
 from __future__ import annotations
 
-from kukuri_sidecar.proto.delivery.log import ENTRY_BYTES, Logged, Session
+from kukuri_sidecar.proto.delivery.log import ENTRY_BYTES, MAX_DOUBTED_BYTES, Logged, Session
 from kukuri_sidecar.proto.delivery.state import Doubt, TopicState
 from kukuri_sidecar.wire.delivery import NONCE_BYTES, ClockProof, ClockQuery, Flaw, clock_statement
 from kukuri_sidecar.wire.envelope import Envelope
@@ -19,7 +19,6 @@ ASK_S = 1.0
 # This outlasts a stalled neighbour, and stays below MAX_AHEAD_MS, as a delayed answer dates the clock back.
 DOUBT_S = 15.0
 CHECKED_S = 5.0  # After a check of an author's clock, its messages are judged at once for this long.
-MAX_DOUBTED_BYTES = 2 << 20
 MAX_ROUTES = 256
 
 
@@ -55,9 +54,10 @@ class Clocks:
             if not can_ask or now < session.checked_at + CHECKED_S:
                 return False
             doubt = Doubt(session, topic.running_s, message.sender)
-        if number not in doubt.messages and topic.log.doubted_bytes < MAX_DOUBTED_BYTES:
+        size = len(message.content) + ENTRY_BYTES
+        if number not in doubt.messages and topic.log.doubted_bytes + size <= MAX_DOUBTED_BYTES:
             topic.doubts[session.key] = doubt
-            topic.log.doubted_bytes += len(message.content) + ENTRY_BYTES
+            topic.log.doubted_bytes += size
             doubt.messages[number] = message
             self.ask(doubt)
         # What does not fit is fetched again once the clock is known.

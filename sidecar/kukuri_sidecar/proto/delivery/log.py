@@ -20,6 +20,7 @@ EVICTED_BYTES = 128 << 10
 MAX_SESSIONS = 10_000
 # Sessions without an accepted message have a table of their own, so that lies cannot evict real sessions.
 MAX_UNPROVEN_SESSIONS = 2_000
+MAX_DOUBTED_BYTES = 2 << 20
 MAX_MARKS = 16
 MARK_S = 0.1
 
@@ -64,7 +65,7 @@ class Session(Struct, eq=False):
     top_claimed: int = 0  # The highest number that a neighbour says exists.
     reported: int = 0  # The end of the latest gap that we reported on a neighbour's word.
     reported_at: float = -inf
-    # A number above ``top`` that we will not fetch, but pass on for members who came before us or lack it too.
+    # A number above ``top`` that we will not fetch, but pass on for members who may be owed it.
     hearsay: int = 0
     hearsay_at: float = -inf
     left_at: int = 0  # The ``top`` at which we last left the topic.
@@ -125,6 +126,7 @@ class Log:
         """Return (current usage, maximum) for each limit."""
         return {
             "log_bytes": (self.size_bytes, MAX_LOG_BYTES),
+            "doubted_bytes": (self.doubted_bytes, MAX_DOUBTED_BYTES),
             "author_sessions": (len(self._proven), MAX_SESSIONS),
             "unproven_sessions": (len(self._unproven), MAX_UNPROVEN_SESSIONS),
         }
