@@ -129,6 +129,7 @@ export class Live {
     await call("topic.leave", { topic_id });
     delete this.world.messages[topic_id];
     delete this.world.unread[topic_id];
+    delete this.world.gaps[topic_id];
     await this.look();
   }
 

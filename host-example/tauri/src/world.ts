@@ -49,8 +49,10 @@ export interface World {
   unread: Record<string, number>;
   /** Topics in which somebody writes without a signature: their messages are refused. */
   unsigned: Record<string, number>;
+  /** Topics in which the sidecar has reported messages that it could not fetch. */
+  gaps: Record<string, true>;
   /** Of own messages that `topic.publish` has not answered yet. */
-  fates: Record<string, "sent" | "lost">;
+  fates: Record<string, "sent" | "waiting" | "lost">;
   position: Position | undefined;
   health: HealthGetResult | null;
   figures: MetricsGetResult | null;
@@ -70,6 +72,7 @@ export const emptyWorld = (): World => ({
   messages: {},
   unread: {},
   unsigned: {},
+  gaps: {},
   fates: {},
   position: undefined,
   health: null,
@@ -109,11 +112,14 @@ export function hear(world: World, event: AnyEvent & Position, open: string | nu
     }
     case "topic.published": {
       const own = world.messages[event.topic_id]?.find((message) => message.id === event.message_id);
-      const fate = event.state === "acked" ? "sent" : "lost";
+      const fate = event.state === "acked" ? "sent" : event.state === "stored" ? "waiting" : "lost";
       if (own) own.fate = fate;
       else world.fates[event.message_id] = fate;
       return false;
     }
+    case "topic.gap":
+      if (event.keep) world.gaps[event.topic_id] = true;
+      return false;
     case "topic.invalid":
       if (event.reason === "unsigned") world.unsigned[event.topic_id] = event.count;
       return false;

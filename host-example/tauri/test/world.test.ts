@@ -68,4 +68,14 @@ test("the fate of an own message is kept when it comes before the answer", () =>
   remember(world, TOPIC, { id: "mine", author: AUTHOR, name: null, text: "", ts_ms: 1, fate: "sending" });
   fate("mine", "expired");
   assert.equal(world.messages[TOPIC]?.[0]?.fate, "lost");
+  fate("mine", "stored");
+  assert.equal(world.messages[TOPIC]?.[0]?.fate, "waiting");
+});
+
+test("a gap is noted unless its messages were live only", () => {
+  for (const keep of [true, false]) {
+    const world = emptyWorld();
+    hear(world, { type: "topic.gap", topic_id: TOPIC, keep } as AnyEvent & Position, null);
+    assert.equal(TOPIC in world.gaps, keep);
+  }
 });

@@ -45,6 +45,7 @@ export function talk(shell: Shell, id: string) {
           (message, index) => line(shell, message, messages[index - 1], messages[index + 1]),
         )}
       </ol>
+      ${world.gaps[id] ? html`<p class="still">${words.topic.gap}</p>` : nothing}
       ${unsigned ? html`<p class="still">${words.topic.unsigned}</p>` : nothing}
     </div>
     ${composer(shell, id)}

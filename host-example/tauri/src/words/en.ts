@@ -53,9 +53,10 @@ export const en = {
     leave: "Leave topic",
     leaveSure: "Leave, and forget what was said here?",
     today: "Today",
-    fate: { sending: "on its way", sent: "", waiting: "waits for somebody to come", lost: "reached nobody" },
+    fate: { sending: "on its way", sent: "", waiting: "kept for whoever comes", lost: "reached nobody" },
     by: (name: string, hops: number) =>
       hops > 0 ? `Signed. Came by way of ${name}, ${hops + 1} steps` : `Signed. Came straight from its author`,
+    gap: "Some messages may be missing here. Nobody could pass them on.",
     unsigned: "Somebody here writes without a signature. Those messages are not shown.",
     kept: (hours: number) => `Whoever joins this topic can read its last ${hours} hours.`,
     away: "↑ Said before you came",
