@@ -9,7 +9,7 @@ import type {
 export type * from "./schema.d.ts";
 
 /** The plugin itself starts and ends the sidecar, and subscribes. */
-type Methods = Omit<AllMethods, "initialize" | "shutdown" | "events.subscribe" | "events.unsubscribe">;
+type Methods = Omit<AllMethods, "initialize" | "shutdown" | `events.${string}`>;
 
 type Arguments<M extends keyof Methods> = M extends MethodWithoutParams
   ? [params?: Methods[M]["params"], options?: CallOptions]
@@ -59,7 +59,8 @@ export declare function call<M extends keyof Methods>(
 
 /**
  * Hear events, of this sidecar and every later one. After a reload the same filter and `name` go on where `after`, an
- * event or its position, was; without it all that is kept is told again, the latest 4096. `break` unsubscribes.
+ * event or its position, was; without it all that is kept is told again, up to 8192. `break` unsubscribes.
+ * Events that the page does not read wait in the sidecar, and direct messages hold their senders back.
  */
 export declare function subscribe(
   filter?: Pick<EventsSubscribeParams, "types" | "topic_ids">,

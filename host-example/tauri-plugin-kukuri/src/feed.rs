@@ -1,6 +1,7 @@
 //! Events on their way from a sidecar to whoever reads them, one queue per subscription.
 
 use std::collections::VecDeque;
+use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -10,8 +11,13 @@ use tokio::sync::Notify;
 
 use crate::error::Result;
 
-/// Events that wait at most, and their bytes; beyond that the oldest become one `lagged`, as the sidecar does it.
+/// Events that wait at most. Further ones wait in the sidecar, which gets no credit for them.
 const QUEUED: usize = 4096;
+/// No credit is granted while this much waits, so that the sidecar's 8 MiB can replay it after a reload.
+const CREDIT_BYTES: usize = 2 << 20;
+/// Credit that the sidecar holds at most. It is small because credit counts events, which can be large.
+const WINDOW: usize = 64;
+/// An older sidecar has no flow control: beyond this or `QUEUED`, the oldest events become one `lagged`.
 const QUEUED_BYTES: usize = 8 << 20;
 /// Bytes handed over at once, so that one page never parses much longer than a frame.
 const BATCH_BYTES: usize = 256 << 10;
@@ -22,6 +28,12 @@ pub struct Event {
     /// `run` of the process: `seq` counts anew in each.
     pub run: u64,
     pub event: Box<RawValue>,
+}
+
+impl Event {
+    fn header(&self) -> Header<'_> {
+        serde_json::from_str(self.event.get()).expect("it had a header when it came")
+    }
 }
 
 /// Where a reader is: everything up to `seq` of `run` is known to it.
@@ -54,6 +66,9 @@ struct Lagged {
     missed: u64,
 }
 
+/// Sends `events.grant` for one subscription, without waiting.
+pub(crate) type Grant = Box<dyn Fn(usize) + Send>;
+
 static LAST_ID: AtomicU64 = AtomicU64::new(0);
 
 /// The queue of one subscription.
@@ -69,6 +84,14 @@ struct Queue {
     bytes: usize,
     lost: Option<(u64, Lagged)>,
     end: Option<Result<()>>,
+    /// None without flow control.
+    grant: Option<Grant>,
+    /// Granted, and not used yet.
+    credit: usize,
+    /// The latest batch, which the reader may not have finished until it asks for the next.
+    batch: Vec<Event>,
+    /// What an earlier reader left unread. It waits for `begin`, which knows whether it will be replayed.
+    inherited: Vec<Event>,
 }
 
 impl Feed {
@@ -101,10 +124,42 @@ impl Feed {
         }
         queue.bytes += event.get().len();
         queue.events.push_back(Event { run, event: event.to_owned() });
-        while queue.events.len() > QUEUED || queue.bytes > QUEUED_BYTES {
+        while queue.grant.is_none() && (queue.events.len() > QUEUED || queue.bytes > QUEUED_BYTES) {
             queue.drop_oldest();
         }
+        queue.credit = queue.credit.saturating_sub(1); // an exiting sidecar ignores credit
+        queue.grant_credit();
         self.news.notify_one();
+    }
+
+    /// The process `run` has accepted the subscription, with no credit yet or without flow control.
+    pub(crate) fn begin(&self, run: u64, grant: Option<Grant>) {
+        let mut queue = self.queue.lock().unwrap();
+        // This process replays its own events, but nobody else has those of dead ones.
+        for event in take(&mut queue.inherited).into_iter().filter(|event| event.run != run) {
+            queue.bytes += event.event.get().len();
+            queue.events.push_back(event);
+        }
+        (queue.grant, queue.credit) = (grant, 0);
+        queue.grant_credit();
+        self.news.notify_one();
+    }
+
+    /// Take what the reader of the ended feed `before` has not read, as far as it comes after `after`.
+    pub(crate) fn inherit(&self, before: &Feed, after: Option<Position>) {
+        let mut before = before.queue.lock().unwrap();
+        let mut unread = take(&mut before.inherited);
+        unread.append(&mut before.batch);
+        while let batch = before.take()
+            && !batch.is_empty()
+        {
+            unread.extend(batch);
+        }
+        let is_known = |event: &Event| {
+            after.is_some_and(|after| event.run == after.run && event.header().seq <= after.seq)
+        };
+        let known = unread.iter().rposition(is_known).map_or(0, |last| last + 1);
+        self.queue.lock().unwrap().inherited = unread.split_off(known);
     }
 
     /// Nobody reads it any more, or the sidecar refused it.
@@ -132,15 +187,27 @@ impl Queue {
             taken.push(event);
         }
         self.bytes -= bytes;
+        self.batch = taken.clone();
+        self.grant_credit();
         taken
     }
 
+    /// Fill the window once half of it is used, as far as the queue has room.
+    fn grant_credit(&mut self) {
+        let Some(grant) = &self.grant else { return };
+        let more = WINDOW.min(QUEUED.saturating_sub(self.events.len())).saturating_sub(self.credit);
+        if more > 0 && self.credit <= WINDOW / 2 && self.bytes < CREDIT_BYTES && self.end.is_none() {
+            self.credit += more;
+            grant(more);
+        }
+    }
+
     fn drop_oldest(&mut self) {
-        let Some(Event { run, event }) = self.events.pop_front() else {
+        let Some(oldest) = self.events.pop_front() else {
             return;
         };
-        self.bytes -= event.get().len();
-        let header: Header = serde_json::from_str(event.get()).expect("it had a header when it came");
+        self.bytes -= oldest.event.get().len();
+        let header = oldest.header();
         let missed = if header.kind == "lagged" { header.missed.unwrap_or(0) } else { 1 };
         let first = Lagged {
             subscription: header.subscription,
@@ -150,7 +217,7 @@ impl Queue {
             topic_id: None,
             missed: 0,
         };
-        self.lost.get_or_insert((run, first)).1.missed += missed;
+        self.lost.get_or_insert((oldest.run, first)).1.missed += missed;
     }
 }
 
@@ -180,6 +247,46 @@ mod tests {
             .flatten()
             .map(|event| serde_json::from_str(event.event.get()).unwrap())
             .collect()
+    }
+
+    /// Push up to `count` events as far as credit allows, and return how many that was.
+    fn offer(feed: &Feed, run: u64, count: usize, payload: usize) -> usize {
+        let has_credit = |_: &usize| feed.queue.lock().unwrap().credit > 0;
+        let push = |seq: &usize| feed.push(run, &event(*seq, "peer.message", payload));
+        (1..=count).take_while(has_credit).inspect(push).count()
+    }
+
+    fn with_credit(run: u64) -> Arc<Feed> {
+        let feed = Feed::new();
+        feed.begin(run, Some(Box::new(drop)));
+        feed
+    }
+
+    #[test]
+    fn credit_ends_where_the_queue_is_full_and_returns_when_it_is_read() {
+        for count in [QUEUED - 1, QUEUED, QUEUED + 1] {
+            let feed = with_credit(3);
+            assert_eq!(offer(&feed, 3, count, 0), count.min(QUEUED));
+            assert_eq!(told(&mut feed.queue.lock().unwrap()).len(), count.min(QUEUED));
+            assert_eq!(offer(&feed, 3, count, 0), count.min(QUEUED));
+        }
+    }
+
+    #[test]
+    fn credit_is_granted_only_below_the_byte_bound() {
+        for (bytes, credit) in [(CREDIT_BYTES - 1, WINDOW), (CREDIT_BYTES, 0), (CREDIT_BYTES + 1, 0)] {
+            let feed = Feed::new();
+            feed.push(3, &event(1, "peer.message", bytes - event(1, "peer.message", 0).get().len()));
+            feed.begin(4, Some(Box::new(drop)));
+            assert_eq!(feed.queue.lock().unwrap().credit, credit);
+        }
+    }
+
+    #[test]
+    fn what_was_sent_on_credit_is_never_dropped() {
+        let feed = with_credit(3);
+        assert_eq!(offer(&feed, 3, QUEUED, 2 * QUEUED_BYTES / WINDOW), WINDOW);
+        assert_eq!(feed.queue.lock().unwrap().events.len(), WINDOW);
     }
 
     #[test]

@@ -50,6 +50,9 @@ struct Keeper {
     initialize: Value,
     state: watch::Sender<State>,
     process: watch::Sender<Option<Arc<Process>>>, // the one that takes calls
+    /// The process that feeds follow, also while it initializes. Held while subscriptions change, so that a
+    /// reload always finds the subscription to resume.
+    followed: tokio::sync::Mutex<Option<Arc<Process>>>,
     feeds: Mutex<HashMap<Reader, Subscribed>>,
     start: Notify,
 }
@@ -81,6 +84,7 @@ impl Kukuri {
             initialize,
             state: watch::Sender::new(State::Starting),
             process: watch::Sender::new(None),
+            followed: tokio::sync::Mutex::default(),
             feeds: Mutex::default(),
             start: Notify::new(),
         }))
@@ -109,15 +113,20 @@ impl Kukuri {
     ///
     /// A reader that comes again with the same filter, a page that was loaded anew for instance, takes its feed over:
     /// it is told all that the sidecar keeps, or what came after `after`.
+    ///
+    /// Events that the reader does not take wait in the sidecar, and direct messages hold their senders back.
     pub async fn subscribe(&self, reader: Reader, filter: Value, after: Option<Position>) -> Arc<Feed> {
+        let followed = self.0.followed.lock().await;
         let feed = Feed::new();
         let new = Subscribed { filter, feed: feed.clone(), at: Arc::default() };
         let before = self.0.feeds.lock().unwrap().insert(reader.clone(), new.clone());
         if let Some(before) = &before {
             before.feed.end(Ok(()));
+            if before.filter == new.filter {
+                feed.inherit(&before.feed, after);
+            }
         }
-        let process = self.0.process.borrow().clone();
-        let Some(process) = process else { return feed }; // the next process begins with it
+        let Some(process) = &*followed else { return feed }; // the next process begins with it
         // Whoever takes this has the subscription.
         let at = before.as_ref().and_then(|before| before.at.lock().unwrap().take());
         if let (Some(before), Some((run, subscription))) = (before, at)
@@ -125,12 +134,12 @@ impl Kukuri {
         {
             if before.filter == new.filter {
                 let after = after.filter(|after| after.run == run).map(|after| after.seq);
-                new.follow(&process, json!({ "subscription": subscription, "after_seq": after })).await;
+                new.follow(process, json!({ "subscription": subscription, "after_seq": after })).await;
                 return feed;
             }
             process.unsubscribe(subscription).await;
         }
-        new.follow(&process, new.filter.clone()).await;
+        new.follow(process, new.filter.clone()).await;
         feed
     }
 
@@ -147,11 +156,13 @@ impl Kukuri {
             let mut feeds = self.0.feeds.lock().unwrap();
             feeds.extract_if(|reader, subscribed| which(reader, &subscribed.feed)).collect()
         };
-        let process = self.0.process.borrow().clone();
-        for (_, Subscribed { feed, at, .. }) in gone {
+        for (_, Subscribed { feed, .. }) in &gone {
             feed.end(Ok(()));
+        }
+        for (_, Subscribed { at, .. }) in gone {
+            let followed = self.0.followed.lock().await;
             let at = at.lock().unwrap().take();
-            if let (Some(process), Some((run, subscription))) = (&process, at)
+            if let (Some(process), Some((run, subscription))) = (&*followed, at)
                 && process.run == run
             {
                 process.unsubscribe(subscription).await;
@@ -213,32 +224,25 @@ impl Kukuri {
 
     async fn launch(&self, program: Result<PathBuf>) -> Result<Arc<Process>> {
         let process = Process::spawn(&program?)?;
-        self.follow_all(&process, |_| {}).await; // before `initialize`, so that no event is missed
+        self.follow_all(&process).await; // before `initialize`, so that no event is missed
         if let Err(error) = process.call("initialize", &self.0.initialize, None).await {
             process.close().await;
             return Err(error);
         }
-        self.follow_all(&process, |now| drop(now.send_replace(Some(process.clone())))).await;
+        self.0.process.send_replace(Some(process.clone()));
         if !self.tell(State::Running { pid: process.pid, run: process.run }) {
             process.close().await;
         }
         Ok(process)
     }
 
-    /// Every feed hears `process`; then, before another can come, `done` runs.
-    async fn follow_all(&self, process: &Arc<Process>, done: impl Fn(&watch::Sender<Option<Arc<Process>>>)) {
-        loop {
-            let new = {
-                let feeds = self.0.feeds.lock().unwrap();
-                let is_deaf = |one: &&Subscribed| {
-                    !one.feed.is_over() && one.at.lock().unwrap().is_none_or(|(run, _)| run != process.run)
-                };
-                let Some(new) = feeds.values().find(is_deaf) else { return done(&self.0.process) };
-                new.clone()
-            };
-            if !new.follow(process, new.filter.clone()).await {
-                return; // `initialize` will tell
-            }
+    /// Every feed hears `process`, and so will those that come later.
+    async fn follow_all(&self, process: &Arc<Process>) {
+        let mut followed = self.0.followed.lock().await;
+        *followed = Some(process.clone());
+        let all: Vec<_> = self.0.feeds.lock().unwrap().values().cloned().collect();
+        for one in all.iter().filter(|one| !one.feed.is_over()) {
+            one.follow(process, one.filter.clone()).await;
         }
     }
 
@@ -271,28 +275,30 @@ impl Kukuri {
 }
 
 impl Subscribed {
-    /// Events of `params` go to the feed, from the first one. False when the process has died.
-    async fn follow(&self, process: &Arc<Process>, params: Value) -> bool {
+    /// Events of `params` go to the feed, from the first one.
+    async fn follow(&self, process: &Process, params: Value) {
+        let mut result = self.ask(process, params.clone(), true).await;
+        if result.as_ref().is_err_and(|error| error.details["path"] == "credit") {
+            result = self.ask(process, params, false).await; // an older sidecar
+        }
+        match result {
+            Err(error) if error.kind != "sidecar_ended" => self.feed.end(Err(error)),
+            _ => {} // the next process is followed, too
+        }
+    }
+
+    async fn ask(&self, process: &Process, mut params: Value, has_flow_control: bool) -> Result<()> {
+        if has_flow_control && (params.is_object() || params.is_null()) {
+            params["credit"] = json!(0); // the feed grants as much as it has room for
+        }
         let (feed, at) = (self.feed.clone(), self.at.clone());
         let begin = move |process: &Process, result: &RawValue| {
             if let Ok(SubscribeResult { subscription }) = serde_json::from_str(result.get()) {
-                process.follow(subscription, feed);
+                process.follow(subscription, feed, has_flow_control);
                 *at.lock().unwrap() = Some((process.run, subscription));
             }
         };
-        match process.call("events.subscribe", params, Some(Box::new(begin))).await {
-            Err(error) if error.kind == "sidecar_ended" => return false, // the next one is followed, too
-            Err(error) => self.feed.end(Err(error)),
-            Ok(_) if self.feed.is_over() => {
-                // The reader has gone meanwhile; another one may have taken the subscription.
-                let at = self.at.lock().unwrap().take();
-                if let Some((_, subscription)) = at {
-                    process.unsubscribe(subscription).await;
-                }
-            }
-            Ok(_) => {}
-        }
-        true
+        process.call("events.subscribe", params, Some(Box::new(begin))).await.map(drop)
     }
 }
 

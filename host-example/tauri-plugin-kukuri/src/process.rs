@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::error::{Error, Result, RpcError};
-use crate::feed::{Feed, Header};
+use crate::feed::{Feed, Grant, Header};
 
 /// Lines that wait for the pipe; more callers wait themselves.
 const WAITING_LINES: usize = 64;
@@ -42,6 +42,8 @@ pub(crate) struct Process {
     lines: Mutex<Option<mpsc::Sender<Vec<u8>>>>, // none: stdin is closed
     calls: Mutex<HashMap<u64, Waiting>>,         // by request id
     feeds: Mutex<HashMap<u64, Arc<Feed>>>,       // by subscription
+    /// Lines of `events.grant`: none may be lost, and credit bounds their number.
+    grants: mpsc::UnboundedSender<Vec<u8>>,
     last_words: Mutex<Vec<u8>>,
     signals: mpsc::Sender<Signal>,
     ended: watch::Receiver<Option<Error>>,
@@ -93,6 +95,7 @@ impl Process {
 
         let (stdin, stdout, stderr) = (child.stdin().take(), child.stdout().take(), child.stderr().take());
         let (lines, waiting) = mpsc::channel(WAITING_LINES);
+        let (grants, granted) = mpsc::unbounded_channel();
         let (signals, wanted) = mpsc::channel(2);
         let (tell_end, ended) = watch::channel(None);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -103,11 +106,12 @@ impl Process {
             lines: Mutex::new(Some(lines)),
             calls: Mutex::default(),
             feeds: Mutex::default(),
+            grants,
             last_words: Mutex::default(),
             signals,
             ended,
         });
-        tokio::spawn(write(stdin.expect("piped"), waiting));
+        tokio::spawn(write(stdin.expect("piped"), waiting, granted));
         let reader = tokio::spawn(process.clone().read(stdout.expect("piped")));
         let listener = tokio::spawn(process.clone().listen(stderr.expect("piped")));
         tokio::spawn(process.clone().watch(child, wanted, tell_end, async move {
@@ -130,8 +134,14 @@ impl Process {
         answered.await.unwrap_or_else(|_| Err(self.why()))
     }
 
-    /// Events of `subscription` go there from now on.
-    pub fn follow(&self, subscription: u64, feed: Arc<Feed>) {
+    /// Events of `subscription` go there from now on. With flow control, the feed grants credit for them.
+    pub fn follow(&self, subscription: u64, feed: Arc<Feed>, has_flow_control: bool) {
+        let grants = self.grants.clone();
+        let grant: Grant = Box::new(move |credit| {
+            let params = serde_json::json!({ "subscription": subscription, "credit": credit });
+            let _ = grants.send(line(None, "events.grant", params).expect("plain numbers")); // it may have died
+        });
+        feed.begin(self.run, has_flow_control.then_some(grant));
         self.feeds.lock().unwrap().insert(subscription, feed);
     }
 
@@ -298,8 +308,18 @@ fn line(id: Option<u64>, method: &str, params: impl Serialize) -> Result<Vec<u8>
     Ok(line)
 }
 
-async fn write(mut stdin: ChildStdin, mut lines: mpsc::Receiver<Vec<u8>>) {
-    while let Some(line) = lines.recv().await {
+async fn write(
+    mut stdin: ChildStdin,
+    mut lines: mpsc::Receiver<Vec<u8>>,
+    mut grants: mpsc::UnboundedReceiver<Vec<u8>>,
+) {
+    loop {
+        let line = tokio::select! {
+            biased; // a grant must not follow the request that resumes its subscription
+            Some(grant) = grants.recv() => Some(grant),
+            line = lines.recv() => line,
+        };
+        let Some(line) = line else { return };
         if stdin.write_all(&line).await.is_err() {
             return; // the end of the process tells why
         }

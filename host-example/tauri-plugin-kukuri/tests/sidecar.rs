@@ -1,5 +1,6 @@
 //! The plugin in an app without a window, with the real sidecar: KUKURI_SIDECAR_BIN names it.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -68,6 +69,77 @@ fn kill(pid: u32) {
     let (program, arguments) =
         if cfg!(windows) { ("taskkill", vec!["/F", "/PID", &pid]) } else { ("kill", vec!["-9", &pid]) };
     assert!(std::process::Command::new(program).args(arguments).status().unwrap().success());
+}
+
+/// What the plugin queues for one reader.
+const QUEUED: usize = 4096;
+
+/// Send the direct messages with these numbers as ids, in order. Each must succeed.
+async fn send(from: &tauri::App<MockRuntime>, to: &tauri::App<MockRuntime>, numbers: Range<usize>) {
+    let ticket = to.kukuri().call::<Value>("node.ticket", json!({})).await.unwrap()["ticket"].take();
+    for number in numbers {
+        let message =
+            json!({ "endpoint_id": ticket, "payload_b64": "aGk=", "message_id": number.to_string() });
+        from.kukuri().call::<Value>("peer.send", message).await.unwrap();
+    }
+}
+
+/// The next events must be the direct messages with these numbers. Returns their positions.
+async fn receive(feed: &Feed, numbers: Range<usize>) -> Vec<Position> {
+    let mut positions = Vec::new();
+    while positions.len() < numbers.len() {
+        let events = timeout(PATIENCE, feed.next()).await.expect("in time").expect("not refused");
+        assert!(!events.is_empty(), "the feed ended");
+        for Event { run, event } in events {
+            let event: Value = serde_json::from_str(event.get()).unwrap();
+            assert_eq!(event["message_id"], (numbers.start + positions.len()).to_string(), "{event}");
+            positions.push(Position { run, seq: event["seq"].as_u64().unwrap() });
+        }
+    }
+    positions
+}
+
+/// The direct message `number` gets no receipt, because it waits in the receiving sidecar.
+async fn is_held_back(from: &tauri::App<MockRuntime>, to: &tauri::App<MockRuntime>, number: usize) {
+    let ticket = to.kukuri().call::<Value>("node.ticket", json!({})).await.unwrap()["ticket"].take();
+    from.kukuri().call::<Value>("peer.connect", json!({ "peer": ticket })).await.unwrap();
+    let message = json!({
+        "endpoint_id": ticket, "payload_b64": "aGk=", "message_id": number.to_string(), "timeout_ms": 2000,
+    });
+    assert_eq!(from.kukuri().call::<Value>("peer.send", message).await.unwrap_err().kind, "outcome_unknown");
+}
+
+#[test]
+fn a_reader_that_pauses_holds_senders_back_and_loses_nothing_in_a_reload_or_restart() {
+    let (from, to) = (ephemeral(), ephemeral());
+    block_on(async {
+        let load = |after| to.kukuri().subscribe(reader("feed"), json!({ "types": ["peer.message"] }), after);
+        let feed = load(None).await;
+        send(&from, &to, 0..QUEUED).await;
+        is_held_back(&from, &to, QUEUED).await;
+        let first = receive(&feed, 0..1).await[0];
+
+        // The page got a whole batch, but has handled only its first event.
+        load(Some(first)).await;
+        let feed = load(Some(first)).await;
+        let last = receive(&feed, 1..QUEUED + 1).await.pop();
+
+        // Only the plugin has these once their sidecar is dead.
+        send(&from, &to, 5000..5100).await;
+        to.kukuri().call::<Value>("ping", json!({})).await.expect("answered after those events");
+        kill(pid(&to).await);
+        reaches(&to, |state| matches!(state, State::Waiting { .. })).await;
+        let feed = load(last).await;
+        let first = receive(&feed, 5000..5100).await[0];
+        let feed = load(Some(first)).await;
+
+        // They leave less room for the events of the next sidecar.
+        let end = 5001 + QUEUED;
+        send(&from, &to, 5100..end).await;
+        is_held_back(&from, &to, end).await;
+        tokio::join!(receive(&feed, 5001..end + 101), send(&from, &to, end + 1..end + 101));
+        tokio::join!(from.kukuri().close(), to.kukuri().close());
+    });
 }
 
 #[test]

@@ -24,3 +24,9 @@ test("the plugin's ten-minute page is right in its types, and a slip is found", 
   assert.equal(check(code), "");
   assert.match(check(code.replace("topic_id, payload_b64", "topic_id, payload")), /payload/);
 });
+
+test("pages cannot grant credit, which is the plugin's job", () => {
+  const code = `import { call } from "tauri-plugin-kukuri-api"; await call("events.grant", { subscription: 1, credit: 1 });`;
+  assert.match(check(code), /events\.grant/);
+  assert.doesNotMatch(readFileSync("../tauri-plugin-kukuri/permissions/default.toml", "utf8"), /"events\./);
+});
