@@ -81,8 +81,9 @@ class Deliveries:
         verdict = self._take(driver, message, now)
         if isinstance(verdict, Undecided):
             return False
-        self.around.verdicts.note(topic_id, gossip.id, verdict)
-        if verdict:
+        is_taken = self.around.verdicts.note(topic_id, gossip.id, verdict)
+        # Gossip may bring an honest copy of what the history has just fetched.
+        if verdict and not (is_taken and gossip.round is not None):
             driver.reject(sender, verdict)
         return verdict is None
 
@@ -117,9 +118,7 @@ class Deliveries:
             driver.restored(envelope, name)
             return
         self.around.verdicts.note(topic_id, name, None)
-        driver.core.intake.take_stored(
-            envelope, Logged(content, now, sender, None, is_from_history=True), now
-        )
+        driver.core.intake.take_stored(envelope, Logged(content, now, sender, None), now)
         self._arm(driver, now)
 
     def _take(self, driver: DeliveryDriver, message: Logged, now: float) -> Flaw | Undecided | None:

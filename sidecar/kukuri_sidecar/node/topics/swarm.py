@@ -189,12 +189,16 @@ class Swarm:
         link = self._links.get(peer)
         return link is not None and link.has_heard_hello and not link.speaks
 
-    def may_answer(self, peer: EndpointId, *, is_urgent: bool) -> bool:
-        """Return whether the connection has room for requested messages; urgent ones overtake live ones."""
+    def may_answer(self, peer: EndpointId, *, overtakes: bool, is_overdue: bool) -> bool:
+        """Return whether the connection has room for requested messages.
+
+        They go before waiting live ones if ``overtakes``, and even borrow from the upload cap if overdue.
+        """
         link = self._links.get(peer)
         if link is None or link.connection.backlog() > MAX_BACKLOG_BYTES:
             return False
-        return is_urgent or not (link.held.size or self._bandwidth.up_wait_s(anyio.current_time()))
+        is_free = (overtakes or not link.held.size) and not self._bandwidth.up_wait_s(anyio.current_time())
+        return is_free or is_overdue
 
     def neighbors(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
         """Return our neighbours in a topic."""

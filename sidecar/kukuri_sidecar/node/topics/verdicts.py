@@ -22,14 +22,15 @@ class RecentVerdicts:
         """Return (current usage, maximum) for each limit."""
         return {"verdicts": (len(self._new) + len(self._old), MAX_VERDICTS)}
 
-    def note(self, topic_id: TopicId, message_id: bytes, flaw: Flaw | None) -> None:
-        """Remember a verdict. A message that we have taken stays taken when a copy of it is refused."""
+    def note(self, topic_id: TopicId, message_id: bytes, flaw: Flaw | None) -> bool:
+        """Remember a verdict; return whether the message is taken, which a refused copy does not undo."""
         key = topic_id + message_id
         if flaw and self._new.get(key, self._old.get(key, flaw)) is None:
-            return
+            return True
         if 2 * len(self._new) >= MAX_VERDICTS:
             self._new, self._old = {}, self._new
         self._new[key] = flaw
+        return flaw is None
 
     def answer(self, topic_id: TopicId, ids: Iterable[bytes]) -> Verdicts:
         """Return the verdicts that we have on these messages."""

@@ -18,10 +18,12 @@ YIELD_S = 1.0
 def serve(topic: TopicState, neighbor: Neighbor, now: float) -> None:
     """Answer as many of a neighbour's requests as its allowance and its connection permit."""
     for key, (request, came_at) in list(neighbor.requests.items()):
-        is_urgent = now >= came_at + YIELD_S
-        if neighbor.allowance.charge(now, 0) or not topic.driver.may_answer(
-            neighbor.peer, is_urgent=is_urgent
-        ):
+        # A hole below the neighbour's newest message is not among the live ones that wait for it.
+        overtakes = key in neighbor.views and request.ranges[0][0] < neighbor.views[key].top
+        has_room = topic.driver.may_answer(
+            neighbor.peer, overtakes=overtakes, is_overdue=now >= came_at + YIELD_S
+        )
+        if not has_room or neighbor.allowance.charge(now, 0):
             topic.has_requests = True
             return
         del neighbor.requests[key]

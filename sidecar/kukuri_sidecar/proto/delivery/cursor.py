@@ -32,7 +32,7 @@ def advance(topic: TopicState, session: Session, now: float, newest: Envelope | 
             elif number <= session.refused:
                 # Signed before we came, and so were all lower numbers: none of them is due.
                 number = min([session.refused, *(one - 1 for one in session.messages if one > number)])
-            elif not (store and store.holds(session.key, number)):
+            elif number in session.fetched or not (store and store.holds(session.key, number)):
                 break
         number += 1
     if number != session.next:
@@ -50,7 +50,7 @@ def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: 
             message.is_late = True
         else:
             session.reported = 0  # The message is newer than its gap, so the gap was a lie.
-    store = topic.driver.store if session.keep and not message.is_from_history else None
+    store = topic.driver.store if session.keep and envelope.seq not in session.fetched else None
     # The history also refuses numbers below an evicted one, which this process may never have delivered.
     if (
         store is None

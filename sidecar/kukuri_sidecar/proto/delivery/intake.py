@@ -80,10 +80,10 @@ class Intake:
         if session and number in session.delivered:
             return
         if session and 0 < session.next <= number and self._is_due(session, envelope, now):
-            if logged := session.messages.get(number):
-                logged.is_from_history = True
-            else:
+            session.fetched.add(number)
+            if number not in session.messages:
                 message.is_late = topic.age_ms(session, envelope) > MAX_AGE_MS
+                topic.log.touch(session, now)
                 topic.log.add(session, number, message)
             advance(topic, session, now, envelope)
             return

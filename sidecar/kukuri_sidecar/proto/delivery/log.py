@@ -34,7 +34,6 @@ class Logged(Struct, gc=False):
     round: int | None
     is_for_neighbors: bool = False
     is_late: bool = False
-    is_from_history: bool = False
     id: bytes = b""  # The message id, if it is at hand and has not been released to save memory.
     offset: int = 0  # The session's ``total_bytes`` before this message.
 
@@ -51,6 +50,8 @@ class Session(Struct, eq=False):
     size_bytes: int = 0
     total_bytes: int = 0
     delivered: NumberSet = field(default_factory=NumberSet)
+    # The numbers that our history has fetched ahead of the cursor: stored there, but not delivered yet.
+    fetched: NumberSet = field(default_factory=NumberSet)
     heard_at: float = -inf
     upstream: EndpointId | None = None  # The neighbour that brought the latest message.
     offset_ms: int | None = None  # The lead of the author's clock over ours, once a message is accepted.

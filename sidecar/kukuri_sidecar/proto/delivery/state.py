@@ -53,8 +53,8 @@ class Driver(Protocol):
     def send(self, peer: EndpointId, message: DeliveryMessage) -> None:
         """Send a message to a connected peer."""
 
-    def may_answer(self, peer: EndpointId, *, is_urgent: bool) -> bool:
-        """Return whether the connection has room for an answer; an urgent one overtakes live messages."""
+    def may_answer(self, peer: EndpointId, *, overtakes: bool, is_overdue: bool) -> bool:
+        """Return whether the connection has room for an answer, which may overtake live messages."""
 
     def seek(self, author: EndpointId) -> None:
         """Ask an author to become our neighbour."""

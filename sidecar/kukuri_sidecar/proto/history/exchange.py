@@ -97,17 +97,18 @@ class HistoryExchange(Struct):
 
     def on_page(
         self, peer: EndpointId, page: HistoryPage, now: float, wall_ms: int
-    ) -> list[tuple[Envelope, bytes]]:
-        """Store the messages in one page of a history response, and return those that are new to us.
+    ) -> Iterator[tuple[Envelope, bytes]]:
+        """Store the messages in one page of a history response, and yield those that are new to us.
 
+        Each is yielded before the next is stored, so the archive holds none that the caller has not seen.
         An unsolicited page is ignored. Raises DecodeError if the page is invalid.
         """
         partner = self.partners.get(peer)
         if partner is None or partner.fetch is None or partner.fetch.request.number != page.number:
-            return []
+            return
         # Clear ``partner.fetch`` first, so that the fetch is abandoned if ``check`` raises.
         fetch, partner.fetch = partner.fetch, None
-        fresh = []
+        has_news = False
         for envelope, content in fetch.check(page, now):
             position = position_of(envelope)
             if not self.archive.wants(position, wall_ms):
@@ -116,13 +117,13 @@ class HistoryExchange(Struct):
             if envelope.flags & FLAG_LIVE_ONLY:
                 self.archive.decline(position)
             elif self.archive.add(position, content, now, wall_ms):
-                fresh.append((envelope, content))
+                has_news = True
+                yield envelope, content
         if not page.is_last:
             partner.fetch = fetch
         for other in self.partners.values():
-            if fresh and other is not partner and other.request_at < inf:
+            if has_news and other is not partner and other.request_at < inf:
                 other.offer_at = min(other.offer_at, now + REPEAT_S)
-        return fresh
 
     def deadline(self) -> float:
         """Return the deadline for the next ``poll``.
