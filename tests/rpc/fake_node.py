@@ -65,6 +65,9 @@ class Topics:
         self.emit(TopicStateEvent(topic_id.hex(), "left", 0, None, None))
         return TopicState.LEFT
 
+    def pace_by(self, has_room: object) -> None:
+        """Do nothing: this node holds no messages back."""
+
     def publish(self, topic_id: TopicId, payload: bytes, **options: Any) -> Any:
         if topic_id not in self.joined:
             raise errors.UnknownTopic("this topic is not joined")

@@ -31,7 +31,7 @@ TYPES: dict[str, tuple[type, ...]] = {
     "<array>": (list,),
 }
 # Members that events have gained since release 0.1.0, whose transcripts must pass unchanged.
-ADDED = {"topic.message": ["late", "author_time_ms"]}
+ADDED = {"topic.message": ["late", "author_time_ms"], "topic.published": ["reason"]}
 # The result of `topic.join` had these members in that release. It has gained `note`.
 RELEASED_JOIN = ["topic_id", "state", "mode", "max_payload_bytes", "created"]
 NAME = re.compile(r"<[A-Z]\w*>")

@@ -171,7 +171,7 @@ PROOFS: dict[str, Proof] = {
     ),
     "gossip.mode": Proof("raw", lambda node: node.topics._config.gossip.mode, "raw"),
     "gossip.max_message_bytes": Proof(8_192, lambda node: node.topics.swarm._default_max_bytes, 8_192),
-    "gossip.announce_capabilities": Proof(False, lambda node: node.topics.swarm._announces, False),
+    "gossip.announce_capabilities": Proof(False, lambda node: node.topics.swarm.announces, False),
     "gossip.active_view": Proof(
         3, lambda node: node.topics.swarm._core._topics[TOPIC].membership._config.active_view, 3
     ),

@@ -22,8 +22,8 @@ def test_the_number_set_is_a_set(numbers: list[int]) -> None:
     for number in numbers:
         ours.add(number)
     assert {number for number in range(42) if number in ours} == set(numbers)
-    for absent in set(range(42)) - set(numbers):
-        assert ours.next_above(absent) == min((n for n in numbers if n > absent), default=1 << 32)
+    in_holes = [number for first, last in ours.holes(5, 30) for number in range(first, last + 1)]
+    assert in_holes == sorted(set(range(5, 31)) - set(numbers))
 
 
 @AROUND

@@ -298,6 +298,8 @@ class Swarm:
         for item in self._waiting.take(connection.peer):
             # Send the frames that we queued while we had no connection to the peer.
             self._queue(link, item)
+        for topic_id in self.topics_with(link.peer):  # A neighbour that has restarted needs our capabilities.
+            self._say_hello(topic_id, link.peer)
         self._flush(now)
         self._watch.probe_when_silent(link.peer, now)
         self._owner.linked(connection.peer)

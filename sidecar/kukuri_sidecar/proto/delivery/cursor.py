@@ -38,6 +38,8 @@ def advance(topic: TopicState, session: Session, now: float, newest: Envelope | 
     if number != session.next:
         session.move(number, now)
         topic.changed.setdefault(session, session.top)
+        if number - 1 > session.top:  # The history has delivered them, and our neighbours may lack them.
+            session.top, session.heard_at, session.hearsay = number - 1, now, 0
     if number <= session.top or number <= session.top_claimed:
         topic.wait_for(session)
 
@@ -67,7 +69,7 @@ def skip(topic: TopicState, session: Session, end: float, now: float) -> None:
     after = int(min([end, session.top + 1, *(number for number in session.messages if number > first)]))
     if store := topic.driver.store:
         after = next((number for number, _ in store.numbered(session.key, first + 1, after)), after)
-    after = min(after, session.delivered.next_above(first))
+    after = next((last + 1 for _, last in session.delivered.holes(first, after - 1)), after)
     if after - 1 > session.reported:
         topic.driver.gap(session, max(first, session.reported + 1), after - 1)
     session.move(after, now)
@@ -81,7 +83,10 @@ def report_claimed_gap(topic: TopicState, session: Session, now: float) -> None:
     """
     first = max(session.next or session.first_claimed, session.reported + 1)
     if first <= session.top_claimed:
-        topic.driver.gap(session, first, session.top_claimed)
+        # By the author's own clock, the refused messages are from before we came.
+        due = first if session.offset_ms is None else max(first, session.refused + 1)
+        for hole in session.delivered.holes(due, session.top_claimed):
+            topic.driver.gap(session, *hole)
         session.reported, session.reported_at = session.top_claimed, now
         pass_on(topic, session, session.top_claimed, now)
     session.top_claimed = 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Iterator
 
 MAX_RANGES = 64
 
@@ -26,10 +27,12 @@ class NumberSet:
         """Whether another range would fill a hole."""
         return len(self._edges) >= 2 * MAX_RANGES
 
-    def next_above(self, number: int) -> int:
-        """Return the lowest member above ``number``, which must not be one; 2**32 if there is none."""
-        at = bisect_right(self._edges, number)
-        return self._edges[at] if at < len(self._edges) else 1 << 32
+    def holes(self, first: int, last: int) -> Iterator[tuple[int, int]]:
+        """Yield the inclusive ranges of the numbers from ``first`` to ``last`` that are not in the set."""
+        edges = [0, *self._edges, last + 1]
+        for start, end in zip(edges[::2], edges[1::2], strict=True):
+            if max(start, first) < min(end, last + 1):
+                yield max(start, first), min(end - 1, last)
 
     def add(self, number: int) -> None:
         """Add a number."""
