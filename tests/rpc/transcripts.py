@@ -32,8 +32,11 @@ TYPES: dict[str, tuple[type, ...]] = {
 }
 # Members that events have gained since release 0.1.0, whose transcripts must pass unchanged.
 ADDED = {"topic.message": ["late", "author_time_ms"], "topic.published": ["reason"]}
-# The result of `topic.join` had these members in that release. It has gained `note`.
-RELEASED_JOIN = ["topic_id", "state", "mode", "max_payload_bytes", "created"]
+# The members that the results of `topic.join` and `shutdown` had in that release, and what each has gained.
+GAINED = {
+    ("topic_id", "state", "mode", "max_payload_bytes", "created"): "note",
+    ("graceful", "left_topics", "closed_connections", "unsent_messages"): "storage_error",
+}
 NAME = re.compile(r"<[A-Z]\w*>")
 STEP = re.compile(r"(\d?)(-->|<--|exit) (.*)")
 
@@ -70,8 +73,8 @@ class Transcript:
             bound = self.names.setdefault(wanted, got)
             return None if bound == got else f"{path}: {wanted} was {bound!r}, is {got!r}"
         if isinstance(wanted, dict) and isinstance(got, dict):
-            if list(wanted) == RELEASED_JOIN:
-                wanted = {**wanted, "note": None}
+            if gained := GAINED.get(tuple(wanted)):
+                wanted = {**wanted, gained: None}
             if list(got) not in (list(wanted), [*wanted, *ADDED.get(str(wanted.get("type")), [])]):
                 return f"{path}: members {list(got)} instead of {list(wanted)}"
             pairs = ((wanted[key], got[key], f"{path}.{key}") for key in wanted)
