@@ -382,6 +382,8 @@ export interface EventsSubscribeParams {
 export interface EventsSubscribeResult {
   /** Number of the subscription, which every one of its events carries. Numbers are never reused. */
   subscription: number;
+  /** One line in English for each pattern in `types` that matches no event. */
+  warnings: Array<string>;
 }
 
 /** Params of `events.unsubscribe`. */

@@ -356,6 +356,8 @@ class EventsSubscribeResult(TypedDict, total=False):
     """Result of `events.subscribe`. The subscription's events start after this response."""
     subscription: Required[int]
     """Number of the subscription, which every one of its events carries. Numbers are never reused."""
+    warnings: Required[list[str]]
+    """One line in English for each pattern in `types` that matches no event."""
 
 class EventsUnsubscribeParams(TypedDict, total=False):
     """Params of `events.unsubscribe`."""

@@ -30,8 +30,8 @@ OF_ONE = """
     node.topics.recorder.MAX_KEPT_ENVELOPE_BYTES proto.direct.limits.MAX_QUEUED_PER_PEER
     node.topics.publisher.MAX_SENT_AT_ONCE proto.delivery.answers.MAX_OPEN_REQUESTS
     proto.delivery.clocks.MAX_ROUTES proto.delivery.cursor.MAX_STEPS proto.delivery.log.MAX_MARKS
-    proto.delivery.number_set.MAX_RANGES proto.delivery.progress.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
-    proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS
+    proto.delivery.number_set.MAX_RANGES proto.delivery.state.MAX_VIEWS proto.delivery.repair.MAX_SCANNED
+    proto.delivery.state.max_message_bytes proto.delivery.topic.MAX_AUTHORS proto.delivery.clocks.MAX_DOUBTS
     proto.history.limits.MAX_HOLES node.storage.profile.MAX_BACKUPS
     net.clock.MAX_DRIFT_MS net.hosts.MAX_ADDRESSES_PER_NAME net.http.MAX_BODY_BYTES
     net.http.MAX_CONNECTIONS net.name_servers.MAX_SERVERS net.datagram_transports.MAX_DRAIN_BATCHES

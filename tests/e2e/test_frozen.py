@@ -145,7 +145,7 @@ def test_the_smoke_test_of_the_build(binary: Path) -> None:
 
 def test_a_short_life(host: Host, tmp_path: Path) -> None:
     assert host.result("ping")["uptime_ms"] >= 0
-    assert host.result("events.subscribe", types=["topic.*"]) == {"subscription": 1}
+    assert host.result("events.subscribe", types=["topic.*"]) == {"subscription": 1, "warnings": []}
     answer = host.result("initialize", api_version=1, data_dir=str(tmp_path / "profile"), config=LOOPBACK)
     assert answer["identity"] == "created"
     info = host.result("node.info")

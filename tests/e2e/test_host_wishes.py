@@ -107,7 +107,7 @@ async def test_a_reloaded_page_hears_again_what_it_has_forgotten() -> None:
         before, last_seq = list(host.events), host.last_seq
         host.events.clear()
         again = await host.call("events.subscribe", subscription=1, after_seq=1)
-        assert again == {"subscription": 1}
+        assert again == {"subscription": 1, "warnings": []}
         await host.call("topic.leave", topic_id=topic)
         await host.wait("topic.state", topic_id=topic, state="left")
         assert host.events[: last_seq - 1] == before[1:]

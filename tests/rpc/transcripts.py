@@ -32,10 +32,11 @@ TYPES: dict[str, tuple[type, ...]] = {
 }
 # Members that events have gained since release 0.1.0, whose transcripts must pass unchanged.
 ADDED = {"topic.message": ["late", "author_time_ms"], "topic.published": ["reason"]}
-# The members that the results of `topic.join` and `shutdown` had in that release, and what each has gained.
+# The members that some results had in that release, and what each has gained.
 GAINED = {
-    ("topic_id", "state", "mode", "max_payload_bytes", "created"): "note",
-    ("graceful", "left_topics", "closed_connections", "unsent_messages"): "storage_error",
+    ("topic_id", "state", "mode", "max_payload_bytes", "created"): {"note": None},
+    ("graceful", "left_topics", "closed_connections", "unsent_messages"): {"storage_error": None},
+    ("subscription",): {"warnings": []},
 }
 NAME = re.compile(r"<[A-Z]\w*>")
 STEP = re.compile(r"(\d?)(-->|<--|exit) (.*)")
@@ -74,7 +75,7 @@ class Transcript:
             return None if bound == got else f"{path}: {wanted} was {bound!r}, is {got!r}"
         if isinstance(wanted, dict) and isinstance(got, dict):
             if gained := GAINED.get(tuple(wanted)):
-                wanted = {**wanted, gained: None}
+                wanted = wanted | gained
             if list(got) not in (list(wanted), [*wanted, *ADDED.get(str(wanted.get("type")), [])]):
                 return f"{path}: members {list(got)} instead of {list(wanted)}"
             pairs = ((wanted[key], got[key], f"{path}.{key}") for key in wanted)

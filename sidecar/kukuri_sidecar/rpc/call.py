@@ -51,9 +51,9 @@ class Call(Struct):
 
     server: _Server
     request_id: Id
-    _after: tuple[Callable[[], None], ...] = ()
+    _after: tuple[Callable[[], object], ...] = ()
 
-    def after_answer(self, action: Callable[[], None]) -> None:
+    def after_answer(self, action: Callable[[], object]) -> None:
         """Schedule ``action`` to run immediately after this request's response is queued.
 
         No other output is queued in between.

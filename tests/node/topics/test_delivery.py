@@ -20,7 +20,7 @@ from kukuri_sidecar.proto.delivery.progress import STUCK_S, WINDOW_BYTES
 from kukuri_sidecar.proto.delivery.repair import GIVE_UP_S
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire import delivery as wire
-from kukuri_sidecar.wire.envelope import parse_envelope, seal
+from kukuri_sidecar.wire.envelope import FLAG_LOGGED, parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
 from sim.nodes import TOPIC, Node, World, simulated_world, until
@@ -264,6 +264,73 @@ async def test_every_changed_bit_is_refused_and_uses_up_no_number(world: World, 
     await until(lambda: victim.received == [b"hi"], 1)
 
 
+async def test_the_unsigned_scope_takes_no_message_out_of_its_order(world: World) -> None:
+    author, liar, victim = await swarm(world, 3, is_chain=True)
+    contents = [
+        seal(author.secret, TOPIC, b"", ts_ms=author.wall_ms(), session=7, seq=seq, flags=FLAG_LOGGED)
+        for seq in range(1, 201)
+    ]
+    push(liar, victim, *contents[1::2], hops=None)
+    push(liar, victim, *contents[::2])
+    await anyio.sleep(1)
+    assert numbers(victim) == list(range(1, 201))
+
+
+async def test_evicting_a_session_does_not_bring_its_messages_back(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kukuri_sidecar.proto.delivery.log.MAX_SESSIONS", 20)
+    author, liar, victim = await swarm(world, 3, is_chain=True)
+    author.publish(b"once")
+    await anyio.sleep(95)  # gossip has forgotten the id, and the timestamp still fits
+    recording = logged(liar)
+    push(
+        liar,
+        victim,
+        *(seal(liar.secret, TOPIC, b"", ts_ms=liar.wall_ms(), session=n, seq=1) for n in range(20)),
+    )
+    push(liar, victim, *recording)
+    await anyio.sleep(1)
+    assert victim.received == [b"once", *[b""] * 20]
+
+
+async def test_invented_sessions_do_not_circulate(world: World) -> None:
+    liar, a, b = await swarm(world, 3, is_chain=True)
+    lies = tuple(wire.Report(b"%36d" % number, True, 2, 1, 1, HOUR_MS) for number in range(2100))
+    liar.topics.swarm.tell(a.id, TOPIC, wire.Status(lies))
+    await anyio.sleep(2)
+    sent = b.endpoint.sent
+    await anyio.sleep(2)
+    assert (b.endpoint.sent - sent < 1000, gaps(a), gaps(b)) == (True, [], [])
+
+
+async def test_a_request_for_what_exceeds_our_own_frames_is_answered_as_gone(world: World) -> None:
+    holder, asker = await world.node(), await world.node()
+    await enter(holder, size=4096)
+    await enter(asker, holder, size=8192)
+    await anyio.sleep(1)
+    content = seal(asker.secret, TOPIC, bytes(4087 - 115), ts_ms=asker.wall_ms(), session=7, seq=1)
+    key, heard = parse_envelope(content).session_key, []
+    asker.topics.told = lambda _peer, _topic_id, message: heard.append(message)
+    asker.topics.swarm.tell(holder.id, TOPIC, wire.Status((wire.Report(key, True, 1, 1, 1, 0),)))
+    await until(lambda: bool(heard))
+    asker.topics.swarm.tell(holder.id, TOPIC, wire.Page((content,)))
+    asker.topics.swarm.tell(holder.id, TOPIC, wire.Request(key, ((1, 1),)))
+    await anyio.sleep(1)
+    assert (len(holder.messages), wire.Answered(key, 1, 2) in heard) == (1, True)
+    assert holder.peers.reputation.of(asker.id).faults == {}
+
+
+async def test_a_report_may_fall_due_in_the_same_pass_as_a_publish(world: World) -> None:
+    """The timers of one pass share the time at which it began."""
+    a, b = await swarm(world, 2)
+    began = anyio.current_time()
+    await anyio.sleep(0.01)
+    a.publish(b"hello")
+    a.topics._deliveries._drivers[TOPIC].core.report(began)
+    await until(lambda: b.received == [b"hello"], 1)
+
+
 # --- clocks -------------------------------------------------------------------------------------------------
 
 
@@ -285,6 +352,19 @@ async def test_a_clock_that_is_set_while_the_topic_runs_costs_no_message(world: 
         (2, False),
         (3, False),
     ] * 2
+
+
+async def test_what_was_refused_for_an_unknown_clock_is_fetched_once_it_is_known(world: World) -> None:
+    author, between, victim = await swarm(world, 3, is_chain=True, clocks_ms=[-HOUR_MS])
+    told = between.topics.told
+    between.topics.told = lambda *all: isinstance(all[-1], wire.ClockQuery) or told(*all)
+    await publish_all(author, [b"1", b"2", b"3"])
+    await anyio.sleep(DOUBT_S + 10)
+    assert (victim.received, gaps(victim)) == ([], [(1, 3, False)])
+    between.topics.told = told
+    author.publish(b"4")
+    await anyio.sleep(5)
+    assert numbers(victim) == [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("author_ms", [0, -HOUR_MS, 9 * HOUR_MS])

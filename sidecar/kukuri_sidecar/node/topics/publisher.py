@@ -106,10 +106,7 @@ class Publisher:
         is_signed = topic.mode is Mode.SIGNED or self._is_repeat(
             topic, name := message_id(payload), payload, now
         )
-        rates = self._rates(topic, is_signed=is_signed)
-        if is_signed and all(map(self._swarm.is_released, topic.join.neighbors)):
-            rates.append(self._released_rate)
-        _take(rates, now)
+        _take(self._rates(topic, is_signed=is_signed) + self._released_rates(topic, is_signed=is_signed), now)
         # All checks come before signing, which uses up a number that receivers would wait for.
         content, envelope = payload, None
         if is_signed:
@@ -126,10 +123,11 @@ class Publisher:
         for _ in range(MAX_SENT_AT_ONCE):
             if not topic.join.neighbors:
                 return 0.0
-            wait_s = self._queue_rate.wait_s(now) if self._takers(topic, now) else BEHIND_RETRY_S
+            rates = [self._queue_rate, *self._released_rates(topic, is_signed=topic.mode is Mode.SIGNED)]
+            wait_s = max(rate.wait_s(now) for rate in rates) if self._takers(topic, now) else BEHIND_RETRY_S
             if wait_s or not (message := topic.queue.take(now)):
                 break
-            self._queue_rate.take(now)
+            _take(rates, now)
             self._send_queued(topic, message, now)
         if not topic.queue:
             topic.queued_until.clear()
@@ -222,6 +220,10 @@ class Publisher:
 
     def _rates(self, topic: JoinedTopic, *, is_signed: bool) -> list[TokenBucket]:
         return [self._rate, topic.own_rate] if is_signed and topic.own_rate else [self._rate]
+
+    def _released_rates(self, topic: JoinedTopic, *, is_signed: bool) -> list[TokenBucket]:
+        is_limited = is_signed and all(map(self._swarm.is_released, topic.join.neighbors))
+        return [self._released_rate] if is_limited else []
 
     def _seal(self, topic: JoinedTopic, payload: bytes, series: Series) -> bytes:
         is_logged = topic.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._swarm.announces

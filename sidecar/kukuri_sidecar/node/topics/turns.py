@@ -40,9 +40,10 @@ class Turn:
             raise self._outcome
         return self._outcome
 
-    def withdraw(self) -> None:
-        """Keep the message from being published, if it still waits."""
+    def withdraw(self) -> bool:
+        """Keep the message from being published; return False if it is too late for that."""
         self.message = None
+        return self._outcome is None
 
     def end(self, outcome: Published | SidecarError) -> None:
         """Wake the caller."""

@@ -32,7 +32,7 @@ def serve(topic: TopicState, neighbor: Neighbor, now: float) -> None:
 
 
 def _answer(topic: TopicState, neighbor: Neighbor, session: Session, request: Request) -> int:
-    largest = max_content_bytes(neighbor.max_message_bytes)
+    largest = max_content_bytes(min(neighbor.max_message_bytes, topic.max_message_bytes))
     contents: list[bytes] = []
     size = 0
     for number in (one for first, last in request.ranges for one in range(first, last + 1)):

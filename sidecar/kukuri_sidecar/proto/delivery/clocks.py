@@ -19,6 +19,7 @@ ASK_S = 1.0
 # This outlasts a stalled neighbour, and stays below MAX_AHEAD_MS, as a delayed answer dates the clock back.
 DOUBT_S = 15.0
 CHECKED_S = 5.0  # After a check of an author's clock, its messages are judged at once for this long.
+MAX_DOUBTS = 256  # A topic asks for the clocks of this many sessions at once.
 MAX_ROUTES = 256
 
 
@@ -39,10 +40,10 @@ class Clocks:
         if told_ms is not None and (
             session.offset_ms is None or not timestamp_flaw(told_ms - envelope.ts_ms)
         ):
-            session.offset_ms = told_ms - wall_ms
+            _learn(session, told_ms - wall_ms)
         flaw = timestamp_flaw(wall_ms + (session.offset_ms or 0) - envelope.ts_ms)
         if session.offset_ms is None and not flaw:
-            session.offset_ms = 0
+            _learn(session, 0)
         return flaw
 
     def doubt(self, session: Session, number: int, message: Logged, now: float) -> bool:
@@ -51,7 +52,7 @@ class Clocks:
         doubt = topic.doubts.get(session.key)
         if doubt is None:
             can_ask = topic.driver.clock_ms(session.author) is not None or topic.driver.speaks(message.sender)
-            if not can_ask or now < session.checked_at + CHECKED_S:
+            if not can_ask or now < session.checked_at + CHECKED_S or len(topic.doubts) >= MAX_DOUBTS:
                 return False
             doubt = Doubt(session, topic.running_s, message.sender)
         size = len(message.content) + ENTRY_BYTES
@@ -122,8 +123,14 @@ class Clocks:
         statement = clock_statement(topic.topic_id, proof.session, proof.nonce, proof.wall_ms)
         if not verify(EndpointId(proof.session[:ID_BYTES]), statement, proof.signature):
             return None
-        doubt.session.offset_ms = proof.wall_ms - topic.driver.wall_ms()
+        _learn(doubt.session, proof.wall_ms - topic.driver.wall_ms())
         return doubt
+
+
+def _learn(session: Session, offset_ms: int) -> None:
+    if session.offset_ms is None or abs(offset_ms - session.offset_ms) > MAX_AHEAD_MS:
+        session.refused = 0  # Those messages were judged by another clock, so they are fetched again.
+    session.offset_ms = offset_ms
 
 
 def timestamp_flaw(age_ms: int) -> Flaw | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.proto.delivery.clocks import MAX_AGE_MS, MAX_AHEAD_MS, Clocks
@@ -112,7 +114,9 @@ class Intake:
 
     def _is_ordered(self, session: Session, message: Logged) -> bool:
         # The scope is not signed, so a neighbour must not be able to take a message out of its order with it.
-        return self._topic.is_ordered and (not message.is_for_neighbors or session.top > 0)
+        return self._topic.is_ordered and (
+            not message.is_for_neighbors or session.is_logged or session.top > 0
+        )
 
     def _has(self, session: Session, number: int, message: Logged) -> bool:
         if session.is_own or number in session.messages:
@@ -126,6 +130,12 @@ class Intake:
     ) -> Flaw | None:
         topic, number = self._topic, envelope.seq
         is_ordered = self._is_ordered(session, message)
+        if (
+            not flaw
+            and session.known_from > -inf
+            and topic.age_ms(session, envelope) > 1000 * (now - session.known_from)
+        ):
+            return Flaw.REPLAYED
         if flaw:
             is_past = flaw is Flaw.EXPIRED and topic.is_of_our_time(session, envelope, now)
             if not is_ordered or not (is_past or number > session.first_live):

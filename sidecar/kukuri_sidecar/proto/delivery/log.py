@@ -43,6 +43,7 @@ class Session(Struct, eq=False):
 
     topic_id: TopicId
     key: bytes  # The author's id and the session id.
+    known_from: float = -inf  # Earlier messages may have been delivered before we forgot the session.
     keep: bool = True
     is_own: bool = False
     is_logged: bool = False  # Whether the author logs its messages and reports its progress.
@@ -117,8 +118,7 @@ class Log:
         self.size_bytes = 0
         # A session of this size is safe from eviction at the present load.
         self.share_bytes = MAX_LOG_BYTES
-        # A message from before this time may belong to a forgotten session, so it may be a replay.
-        self.forgot_at = -inf
+        self.forgot_at = -inf  # When the last session that we have forgotten was last heard.
         self.doubted_bytes = 0  # The size of the messages that wait for their author's clock.
         self.accepted = 0  # Counts the valid messages of others.
         self.due = inf
@@ -143,7 +143,7 @@ class Log:
             return session
         if len(self._unproven) >= MAX_UNPROVEN_SESSIONS:
             del self._unproven[next(iter(self._unproven))]
-        session = self._unproven[topic_id + key] = Session(topic_id, key)
+        session = self._unproven[topic_id + key] = Session(topic_id, key, self.forgot_at)
         return session
 
     def of_topic(self, topic_id: TopicId) -> Iterator[Session]:
@@ -185,7 +185,9 @@ class Log:
             for name, old in table.items():
                 if old.topic_id == topic_id:
                     self._drop(old, list(old.messages))
-                    table[name] = new = Session(topic_id, old.key, is_own=old.is_own, delivered=old.delivered)
+                    table[name] = new = Session(
+                        topic_id, old.key, old.known_from, is_own=old.is_own, delivered=old.delivered
+                    )
                     new.heard_at, new.left_at = old.heard_at, max(old.left_at, old.top)
 
     def on_deadline(self, now: float) -> None:

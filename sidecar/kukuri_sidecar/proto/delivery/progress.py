@@ -7,7 +7,7 @@ from math import inf
 
 from kukuri_sidecar.proto.delivery.cursor import advance, pass_on
 from kukuri_sidecar.proto.delivery.log import Session
-from kukuri_sidecar.proto.delivery.state import Neighbor, TopicState, View
+from kukuri_sidecar.proto.delivery.state import MAX_VIEWS, Neighbor, TopicState, View
 from kukuri_sidecar.wire.delivery import LAST_NUMBER, Report, Status
 
 REPORT_S = 0.2
@@ -16,7 +16,6 @@ WINDOW_BYTES = 4 << 20
 # A throttled peer gets flow control credit once a second, so a healthy one progresses more often than this.
 STUCK_S = 3.0
 MAX_LAG_S = 10.0  # A neighbour that lags by more is not waited for, however steadily it progresses.
-MAX_VIEWS = 1_024
 
 
 def report(topic: TopicState, neighbor: Neighbor, sessions: Iterable[Session], now: float) -> None:
@@ -37,13 +36,16 @@ def report(topic: TopicState, neighbor: Neighbor, sessions: Iterable[Session], n
             done = min([done, *_lagging(topic, session, now, neighbor)])
             if done < session.next - 1:
                 topic.changed.setdefault(session, session.top)
-        idle_ms = int(min(1000 * (now - top_at), LAST_NUMBER))
+        # Timers that fire together share one ``now``, which may precede ``top_at``.
+        idle_ms = int(min(max(0.0, 1000 * (now - top_at)), LAST_NUMBER))
         reports.append(Report(session.key, session.keep, min(first, LAST_NUMBER), top, done, idle_ms))
     topic.driver.send(neighbor.peer, Status(tuple(reports)))
 
 
 def hear(topic: TopicState, neighbor: Neighbor, heard: Report, now: float) -> None:
     """Note a neighbour's report, and deliver or wait for what it makes due."""
+    if topic.log.find(topic.topic_id, heard.session) is None and not neighbor.news.take(now):
+        return
     view = neighbor.views.pop(heard.session, None) or View()
     if len(neighbor.views) >= MAX_VIEWS:
         del neighbor.views[next(iter(neighbor.views))]

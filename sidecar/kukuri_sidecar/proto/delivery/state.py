@@ -19,6 +19,10 @@ from kukuri_sidecar.wire.keys import SecretKey
 TICK_S = 0.05
 # We answer a neighbour at up to this rate, which is what a receiver reads by default.
 ANSWER_BYTES_PER_S = 4 << 20
+MAX_VIEWS = 1_024  # We follow a neighbour's progress in this many sessions.
+# After its first status, a neighbour may name this many unknown sessions a second. The limit keeps invented
+# ones from evicting each other so fast that their echoes look new.
+NEWS_PER_S = 50.0
 
 
 class Store(Protocol):
@@ -98,6 +102,7 @@ class Neighbor(Struct):
     is_ordered: bool = False
     since: float = inf  # The neighbour became a member no earlier than this.
     max_message_bytes: int = 0
+    news: TokenBucket = field(default_factory=lambda: TokenBucket(NEWS_PER_S, MAX_VIEWS))
     views: dict[bytes, View] = field(default_factory=dict)
     asked: dict[bytes, Asked] = field(default_factory=dict)
     requests: dict[bytes, tuple[Request, float]] = field(default_factory=dict)
@@ -160,8 +165,8 @@ class TopicState(Struct):
         return self.driver.wall_ms() + (session.offset_ms or 0) - envelope.ts_ms
 
     def is_of_our_time(self, session: Session, envelope: Envelope, now: float) -> bool:
-        """Return whether a message was signed while we were a member and remembered all sessions."""
-        return self.age_ms(session, envelope) <= 1000 * min(self.member_s(now), now - self.log.forgot_at)
+        """Return whether a message was signed while we were a member and would have remembered it."""
+        return self.age_ms(session, envelope) <= 1000 * min(self.member_s(now), now - session.known_from)
 
     def wait_for(self, session: Session) -> None:
         """Have the ticks look after a session until its cursor has caught up."""

@@ -10,7 +10,7 @@ from kukuri_sidecar.proto.delivery import answers, progress, repair
 from kukuri_sidecar.proto.delivery.clocks import Clocks
 from kukuri_sidecar.proto.delivery.intake import Intake
 from kukuri_sidecar.proto.delivery.log import Logged, Session
-from kukuri_sidecar.proto.delivery.state import TICK_S, Neighbor, TopicState
+from kukuri_sidecar.proto.delivery.state import MAX_VIEWS, TICK_S, Neighbor, TopicState
 from kukuri_sidecar.wire.delivery import (
     Answered,
     ClockProof,
@@ -28,6 +28,7 @@ from kukuri_sidecar.wire.ids import EndpointId
 # Released sidecars forward 50 messages a second of an author. If one brings this many between two reports,
 # it is about to drop the rest, so we ask the author to become our neighbour.
 BURST_MESSAGES = 25
+SESSIONS_PER_TICK = 128  # More waiting sessions take turns, so that a tick stays short.
 HELLO_COST_BYTES = 128 << 10  # A hello makes us scan all sessions, so it counts like a large answer.
 QUERY_COST_BYTES = 4 << 10
 # The limit per author has room to catch up, and for the burst with which an honest author's delay ends.
@@ -82,7 +83,9 @@ class TopicDelivery:
             case Status(reports) if topic.is_ordered:
                 for report in reports:
                     progress.hear(topic, neighbor, report, now)
-            case Request(key) if len(neighbor.requests) < answers.MAX_OPEN_REQUESTS:
+            case Request(key) if (
+                neighbor.max_message_bytes and len(neighbor.requests) < answers.MAX_OPEN_REQUESTS
+            ):
                 neighbor.requests[key] = (message, now)
                 answers.serve(topic, neighbor, now)
             case Page():
@@ -116,7 +119,7 @@ class TopicDelivery:
             self._greet(neighbor.peer, now, asks=not neighbor.is_ordered, answers=True)
         if is_start:
             neighbor.asked.clear()
-            sessions = list(islice(topic.log.of_topic(topic.topic_id), progress.MAX_VIEWS))
+            sessions = list(islice(topic.log.of_topic(topic.topic_id), MAX_VIEWS))
             progress.report(topic, neighbor, reversed(sessions), now)
 
     # --- our own messages ----------------------------------------------------------------------------------
@@ -170,11 +173,11 @@ class TopicDelivery:
             for doubt in list(topic.doubts.values()):
                 self._clocks.ask(doubt)
                 self.intake.settle(doubt, now, is_final=self._clocks.is_overdue(doubt))
-            for session, wait in list(topic.waiting.items()):
+            for session in list(islice(topic.waiting, SESSIONS_PER_TICK)):
+                wait = topic.waiting.pop(session)
                 if topic.log.find(topic.topic_id, session.key) is session:
+                    topic.waiting[session] = wait
                     repair.look_after(topic, session, wait, now)
-                else:
-                    del topic.waiting[session]
             topic.has_requests = False
             for neighbor in topic.neighbors.values():
                 answers.serve(topic, neighbor, now)

@@ -23,7 +23,7 @@ EventPattern = Annotated[
     Meta(
         max_length=64,
         description="An event type such as `peer.state`, or a prefix with `*` for a group such as "
-        "`topic.*`. A pattern that matches no type is refused with `invalid_params`.",
+        "`topic.*`. A pattern that matches no type is named in `warnings` of the result.",
     ),
 ]
 Credit = Annotated[int, Meta(ge=0, le=(1 << 31) - 1)]
@@ -76,6 +76,9 @@ class EventsSubscribeResult(Result):
             description="Number of the subscription, which every one of its events carries. Numbers are "
             "never reused."
         ),
+    ]
+    warnings: Annotated[
+        list[str], Meta(description="One line in English for each pattern in `types` that matches no event.")
     ]
 
 
@@ -134,8 +137,6 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
         topic_ids = params.topic_ids and [topic_id.hex() for topic_id in read_topic_ids(params.topic_ids)]
-        for index, pattern in enumerate(params.types or ()):
-            _require_match(pattern, f"types[{index}]")
         number = feed.subscribe(params.types, topic_ids)
     elif params.types is not None or params.topic_ids is not None:
         raise invalid("subscription", "its filter cannot change: unsubscribe and subscribe anew")
@@ -144,7 +145,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     if params.credit is not None:
         feed.set_credit(number, params.credit)
     call.after_answer(lambda: feed.release(number))
-    return EventsSubscribeResult(subscription=number)
+    return EventsSubscribeResult(number, list(filter(None, map(_warning, params.types or ()))))
 
 
 @rpc("events.grant", early=True, errors=(UnknownSubscription,))
@@ -166,14 +167,14 @@ def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUns
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)
 
 
-def _require_match(pattern: str, path: str) -> None:
-    """Raise InvalidParams, naming the most similar valid pattern, if ``pattern`` matches no event type."""
+def _warning(pattern: str) -> str | None:
+    """Name the most similar valid pattern if ``pattern`` matches no event type."""
     names = list(TYPE_NAMES.values())
     if any(matches([pattern], name) for name in names):
-        return
+        return None
     from difflib import get_close_matches
 
     groups = [f"{name.partition('.')[0]}.*" for name in names if "." in name]
     nearest = get_close_matches(pattern.lower(), names + groups, n=1)
     advice = f"did you mean {nearest[0]!r}?" if nearest else f"the types are {', '.join(sorted(names))}"
-    raise invalid(path, f"no event type matches {pattern!r}; {advice}")
+    return f"no event type matches {pattern!r}; {advice}"

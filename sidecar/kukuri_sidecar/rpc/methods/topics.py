@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -354,12 +355,17 @@ def topic_publish(
         wait=params.if_busy == "wait",
     )
     if outcome.state == "waiting":
-        call.after_answer(outcome.withdraw)  # A cancelled call must not publish its message later.
+        call.after_answer(outcome.withdraw)  # The call may be cancelled before ``_in_turn`` has started.
         return _in_turn(outcome)
     return _result(outcome)
 
 
 async def _in_turn(turn: Turn) -> TopicPublishResult:
+    try:
+        return _result(await turn.result())
+    except CancelledError:
+        if turn.withdraw():
+            raise
     return _result(await turn.result())
 
 
