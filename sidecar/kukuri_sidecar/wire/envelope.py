@@ -93,16 +93,8 @@ def parse_envelope(content: bytes) -> Envelope | None:
     if flags & ~_KNOWN_FLAGS:
         raise DecodeError("envelope", len(MAGIC), f"unknown flags {flags:#04x}")
     signed = content[:-SIGNATURE_BYTES]
-    return Envelope(
-        flags=flags,
-        author=EndpointId(author),
-        ts_ms=ts_high << 32 | ts_low,
-        session=session,
-        seq=seq,
-        payload=signed[_HEADER.size :],
-        signed=signed,
-        signature=content[-SIGNATURE_BYTES:],
-    )
+    ts_ms, payload, signature = ts_high << 32 | ts_low, signed[_HEADER.size :], content[-SIGNATURE_BYTES:]
+    return Envelope(flags, EndpointId(author), ts_ms, session, seq, payload, signed, signature)
 
 
 def verify_envelope(envelope: Envelope, topic_id: TopicId) -> bool:
