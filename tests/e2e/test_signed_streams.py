@@ -1,12 +1,14 @@
 """Signed messages that were accepted arrive: fast ones, large ones, queued ones, and at stopped members."""
 
 import base64
+import json
 
 import anyio
 import pytest
 
 from e2e.hosts import meet, new_topic, nodes
 from e2e.signed_calls import collect, gather, hears, insist, numbered, outcomes, stopped, stream
+from peers.sidecar import RpcError, node
 
 pytestmark = pytest.mark.anyio
 
@@ -101,3 +103,31 @@ async def test_an_unsigned_sender_learns_that_signed_members_refuse_it() -> None
         assert (event["state"], event["acked_by"]) == ("refused", 0)
         assert event["reason"] == "unsigned"
         assert member.messages(topic) == []
+
+
+async def test_a_missing_last_message_is_named() -> None:
+    topic = new_topic()
+    async with node() as author, node() as small:
+        await author.join(topic, mode="signed", max_message_bytes=65_536)
+        await small.join(topic, author.address, mode="signed")
+        await author.wait("topic.neighbor_up", topic_id=topic)
+        await small.wait("topic.neighbor_up", topic_id=topic)
+        await author.publish(topic, b"fits")
+        await author.publish(topic, bytes(20_000))
+        gap = await small.wait("topic.gap", topic_id=topic)
+        assert (gap["author"], gap["first_seq"], gap["last_seq"]) == (author.endpoint_id, 2, 2)
+        assert small.messages(topic) == [b"fits"]
+
+
+async def test_a_cancelled_publish_is_not_sent() -> None:
+    topic = new_topic()
+    async with node() as author, node() as reader:
+        await gather(topic, author, reader, author_per_s=1)
+        # Two make the burst, and the third keeps the fourth waiting until the cancellation has been read.
+        params = [{"topic_id": topic, "payload_b64": text * 4, "if_busy": "wait"} for text in "ABCDE"]
+        lines = [{"id": 101 + n, "method": "topic.publish", "params": one} for n, one in enumerate(params)]
+        lines.append({"method": "$/cancelRequest", "params": {"id": 104}})
+        await author.send_raw("".join(json.dumps({"jsonrpc": "2.0", **one}) + "\n" for one in lines).encode())
+        with pytest.raises(RpcError, match="cancelled"):
+            await author.answer(104)
+        assert await reader.wait_messages(topic, 4) == [base64.b64decode(text * 4) for text in "ABCE"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from math import ceil
+from math import ceil, inf
 from typing import Literal
 
 import anyio
@@ -34,6 +34,9 @@ MAX_WAIT_S = 90.0
 # Released sidecars take 50 signed messages a second of an author, in bursts of 200. We send bursts of half
 # that, because network delay can make two arrive together.
 RELEASED_PER_S, RELEASED_BURST = 50.0, 100.0
+# Small signed messages that follow each other this closely leave in batches at this interval. That saves
+# both sides a wake-up per message, which costs more than the signature.
+BATCH_S, BATCHED_BYTES = 0.0015, 4_096
 MAX_SENT_AT_ONCE = 128  # A long queue leaves in portions, so that it does not block the event loop.
 
 
@@ -80,6 +83,7 @@ class Publisher:
         self._counters = counters
         self._envelopes = Envelopes(context.secret, context.rng, context.wall_ms)
         self._instants = instants
+        self._sent_at = -inf
         self._rate = _publish_rate(context.config)
         # Queued messages were counted when they were published, but must not leave faster than new ones.
         self._queue_rate = _publish_rate(context.config)
@@ -244,7 +248,12 @@ class Publisher:
             self._deliveries.published(topic.topic_id, envelope, content, now, neighbors_only=neighbors_only)
             if topic.recorder and series is Series.KEPT:
                 topic.recorder.record(content, envelope)
-        self._swarm.handle(Broadcast(topic.topic_id, content, name, neighbors_only))
+        broadcast = Broadcast(topic.topic_id, content, name, neighbors_only)
+        is_busy, self._sent_at = now < self._sent_at + BATCH_S, now
+        if topic.mode is Mode.SIGNED and is_busy and len(content) <= BATCHED_BYTES:
+            self._swarm.handle_by(broadcast, now + BATCH_S)
+        else:
+            self._swarm.handle(broadcast)
 
 
 def check_size(topic: JoinedTopic, payload: bytes) -> None:

@@ -165,6 +165,12 @@ class Swarm:
         self._inbox.append(event)
         self.pump()
 
+    def handle_by(self, event: GossipInput, deadline: float) -> None:
+        """Queue an event for the next ``pump``, and see to it that one runs by ``deadline``."""
+        if not self._inbox:
+            self._timer_queue.set("gossip batch", deadline, lambda _: self.pump())
+        self._inbox.append(event)
+
     def post(self, event: GossipInput) -> None:
         """Queue an event for the next ``pump``, which the caller must see to."""
         self._inbox.append(event)

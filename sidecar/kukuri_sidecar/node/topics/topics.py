@@ -529,6 +529,7 @@ class Topics(Service):
         return replace(joined, created=False, state=topic.join.state)
 
     def _leave(self, topic: JoinedTopic, state: TopicState = TopicState.LEFT, *, keeps_history: bool) -> None:
+        self.swarm.pump()  # The last batch needs the topic's size limit and its neighbours.
         self._deliveries.close(topic.topic_id)
         self._turns.close(topic.topic_id)
         del self._topics[topic.topic_id]
