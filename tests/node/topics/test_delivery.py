@@ -20,6 +20,7 @@ from kukuri_sidecar.proto.delivery.progress import STUCK_S, WINDOW_BYTES
 from kukuri_sidecar.proto.delivery.repair import GIVE_UP_S
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire import delivery as wire
+from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from kukuri_sidecar.wire.envelope import FLAG_LOGGED, parse_envelope, seal
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import message_id
@@ -211,6 +212,23 @@ async def test_a_newcomer_gets_neither_earlier_messages_nor_a_gap(world: World) 
     assert await until(lambda: bool(newcomer.messages)) < 0.1
     await anyio.sleep(GIVE_UP_S + 1)
     assert (newcomer.received, gaps(newcomer)) == ([b"after"], [])
+
+
+async def test_a_member_behind_one_that_drops_a_burst_turns_to_the_author(world: World) -> None:
+    """The one between drops what a released sidecar does, and leaves no hole that would show the loss."""
+    author, behind = await world.node(), await world.node()
+    between = await world.node(gossip={"announce_capabilities": False})
+    world.chain(author, between, behind)
+    for node, others in ((author, ()), (between, (author,)), (behind, (between,))):
+        await enter(node, *others)
+    await anyio.sleep(100)
+    world.net.apart.clear()
+    behind.peers.learn(PeerHint(author.id, (HostPort("127.0.0.1", 1),)), "ticket")  # ends the dial's backoff
+    accept = between.topics._deliveries.accept
+    between.topics._deliveries.accept = lambda *all: len(between.messages) < 200 and accept(*all)
+    await publish_all(author, [b"burst"] * 300)
+    await anyio.sleep(1)
+    assert (numbers(behind), gaps(behind)) == (list(range(1, 301)), [])
 
 
 # --- lies ---------------------------------------------------------------------------------------------------
