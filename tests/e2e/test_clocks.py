@@ -3,30 +3,22 @@
 from __future__ import annotations
 
 import secrets
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from e2e.hosts import meet, new_topic, until
+from e2e.signed_calls import node_ahead
 from peers.dht_server import dht_server
 from peers.record_server import record_server
-from peers.sidecar import ROOT, Json, Sidecar, node, sidecar
+from peers.sidecar import Json, Sidecar, node
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 
 HOURS_S = 3 * 3600
 END_OF_TIME_S = 1e13  # A record signed this far ahead gets the highest possible timestamp.
-
-
-@asynccontextmanager
-async def node_ahead(ahead_s: float, **options: Any) -> AsyncIterator[Sidecar]:
-    async with sidecar(line=[sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(ahead_s)]) as host:
-        await host.initialize(**options)
-        yield host
 
 
 @asynccontextmanager

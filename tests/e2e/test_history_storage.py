@@ -3,31 +3,23 @@
 import shutil
 import sqlite3
 import subprocess
-import sys
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from e2e.hosts import meet, until
+from e2e.signed_calls import node_ahead
 from e2e.test_topic_history import KEEP, files, kept
 from peers.record_server import record_server
-from peers.sidecar import ROOT, Json, Sidecar, node, sidecar
+from peers.sidecar import Json, Sidecar, node, sidecar
 
 pytestmark = [pytest.mark.anyio, pytest.mark.e2e]
 
 TOPIC = "11" * 32
 SAID = [b"%d" % number for number in range(21)]
 DAY_S = 86_400
-
-
-@asynccontextmanager
-async def node_ahead(ahead_s: float, **options: Any) -> AsyncIterator[Sidecar]:
-    async with sidecar(line=[sys.executable, f"{ROOT}/tests/peers/wrong_clock.py", str(ahead_s)]) as host:
-        await host.initialize(**options)
-        yield host
 
 
 @contextmanager
