@@ -6,6 +6,7 @@ its ``initialize`` request.
 
 from __future__ import annotations
 
+import re
 from typing import Annotated
 
 from msgspec import Meta
@@ -23,7 +24,8 @@ EventPattern = Annotated[
     Meta(
         max_length=64,
         description="An event type such as `peer.state`, or a prefix with `*` for a group such as "
-        "`topic.*`. A pattern that matches no type is named in `warnings` of the result.",
+        "`topic.*`. A pattern that matches no type is named in `warnings` of the result. One with other "
+        "characters than lower-case letters, `_` and `.` is refused with `invalid_params`.",
     ),
 ]
 Credit = Annotated[int, Meta(ge=0, le=(1 << 31) - 1)]
@@ -133,6 +135,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     """
     feed = call.server.feed
     number = params.subscription
+    warnings = _warnings(params.types or [])
     if number is None:
         if params.after_seq is not None:
             raise invalid("after_seq", "it belongs to a subscription")
@@ -145,7 +148,7 @@ def events_subscribe(call: Call, params: EventsSubscribeParams) -> EventsSubscri
     if params.credit is not None:
         feed.set_credit(number, params.credit)
     call.after_answer(lambda: feed.release(number))
-    return EventsSubscribeResult(number, list(filter(None, map(_warning, params.types or ()))))
+    return EventsSubscribeResult(number, warnings)
 
 
 @rpc("events.grant", early=True, errors=(UnknownSubscription,))
@@ -165,6 +168,17 @@ def events_unsubscribe(call: Call, params: EventsUnsubscribeParams) -> EventsUns
     """End a subscription. None of the subscription's events arrive after the response to this call."""
     last_seq, missed = call.server.feed.unsubscribe(params.subscription)
     return EventsUnsubscribeResult(last_seq=last_seq, missed=missed)
+
+
+def _warnings(patterns: list[str]) -> list[str]:
+    """Warn of patterns that a later version might know, and refuse those that no version will."""
+    warnings = []
+    for index, pattern in enumerate(patterns):
+        if warning := _warning(pattern):
+            if not re.match(r"[a-z_.]*\*?$", pattern):
+                raise invalid(f"types[{index}]", warning)
+            warnings.append(warning)
+    return warnings
 
 
 def _warning(pattern: str) -> str | None:
