@@ -376,6 +376,8 @@ export interface EventsSubscribeParams {
   after_seq?: number | null;
   /** Turns on flow control: the node sends this many events, and further ones as `events.grant` allows. null: no flow control, or no change if the subscription is resumed. The Node and Python clients set this themselves. Default: null. */
   credit?: number | null;
+  /** Ignored, so that the result of this method can be passed back to resume. Default: null. */
+  warnings?: Array<string> | null;
 }
 
 /** Result of `events.subscribe`. The subscription's events start after this response. */

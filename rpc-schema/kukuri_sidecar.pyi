@@ -351,6 +351,8 @@ class EventsSubscribeParams(TypedDict, total=False):
     """Only with `subscription`: `seq` of the last event that the application has processed. null: send all events that are still stored."""
     credit: int | None
     """Turns on flow control: the node sends this many events, and further ones as `events.grant` allows. null: no flow control, or no change if the subscription is resumed. The Node and Python clients set this themselves."""
+    warnings: list[str] | None
+    """Ignored, so that the result of this method can be passed back to resume."""
 
 class EventsSubscribeResult(TypedDict, total=False):
     """Result of `events.subscribe`. The subscription's events start after this response."""

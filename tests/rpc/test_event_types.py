@@ -21,6 +21,7 @@ def test_a_mistyped_type_is_named_with_the_nearest_right_one() -> None:
             result = host.result("events.subscribe", types=["log", wrong])
             (warning,) = result["warnings"]
             assert warning.startswith(f"no event type matches {wrong!r}; {advice}")
+            assert host.result("events.subscribe", **result)["subscription"] == result["subscription"]
             host.result("events.unsubscribe", subscription=result["subscription"])
         valid = [*TYPE_NAMES.values(), "*", "topic.*", "topic.neighbor_*", "p*"]
         assert host.result("events.subscribe", types=valid)["warnings"] == []

@@ -67,6 +67,10 @@ class EventsSubscribeParams(Params):
             "Node and Python clients set this themselves."
         ),
     ] = None
+    warnings: Annotated[
+        Annotated[list[str], Meta(max_length=64)] | None,
+        Meta(description="Ignored, so that the result of this method can be passed back to resume."),
+    ] = None
 
 
 class EventsSubscribeResult(Result):
