@@ -14,7 +14,7 @@ import { parseArgs, stripVTControlCharacters } from "node:util";
 import { RpcError, Sidecar } from "../../packages/node/client.mjs";
 
 const HELP = "/peers  who is connected    /ticket  your ticket, for a friend    /quit  leave";
-const UNSIGNED = "unsigned lines are not shown; `kukuri-sidecar chat` signs with --history";
+const UNSIGNED = "unsigned lines are not shown; an older `kukuri-sidecar chat` signs only with --history";
 const COLOURS = [31, 32, 33, 34, 35, 36, 91, 92, 94, 95, 96];
 const coloured = process.stdout.isTTY && !process.env.NO_COLOR;
 

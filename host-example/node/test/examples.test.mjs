@@ -5,7 +5,8 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { command, loopbackEnv, python } from "../../../packages/node/testing/real_sidecar.mjs";
+import { Sidecar } from "../../../packages/node/client.mjs";
+import { command, env, initialize, loopbackEnv, python } from "../../../packages/node/testing/real_sidecar.mjs";
 
 const file = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 
@@ -145,22 +146,30 @@ test("text of others cannot steer the terminal", async (t) => {
   assert.ok(!victim.text.includes("\u001b"));
 });
 
-test("the chat hears the chat command if that signs, and otherwise says what to do", async (t) => {
+test("the chat hears the chat command, with and without history", async (t) => {
   const anna = chat(t, "both", "--local");
   const [ticket] = await anna.until(/^endpoint\S+$/m);
   const [program, ...args] = command;
-  for (const [flags, shown] of [
-    [[], /signs with --history/],
-    [["--history"], /^Bert {2}hello$/m],
-  ]) {
-    const bert = spawn(program, [...args, "chat", "both", "--name", "Bert", "--peer", ticket, ...flags], {
+  for (const [name, ...flags] of [["Bert"], ["Cleo", "--history"]]) {
+    const other = spawn(program, [...args, "chat", "both", "--name", name, "--peer", ticket, ...flags], {
       env: { ...loopbackEnv, KUKURI_SIDECAR_ENABLE_DHT: "false" },
       stdio: ["pipe", "ignore", "inherit"],
     });
-    t.after(() => bert.kill());
-    bert.stdin.write("hello\n");
-    await anna.until(shown);
+    t.after(() => other.kill());
+    other.stdin.write("hello\n");
+    await anna.until(new RegExp(`^${name} {2}hello$`, "m"));
   }
+});
+
+test("the chat says why it does not show an unsigned line", async (t) => {
+  const anna = chat(t, "plain", "--local");
+  const [ticket] = await anna.until(/^endpoint\S+$/m);
+  const sender = Sidecar.spawn({ command, env });
+  t.after(() => sender.close());
+  await sender.call("initialize", initialize);
+  const { topic_id } = await sender.call("topic.join", { topic: "plain", bootstrap: [ticket] });
+  await sender.call("topic.publish", { topic_id, payload_b64: btoa("hello"), if_isolated: "queue" });
+  await anna.until(/unsigned lines are not shown/);
 });
 
 test("the Python host and the chat understand each other", async (t) => {
