@@ -11,7 +11,7 @@ from sim.delivery_run import Run
 from sim.judge import judge
 
 
-@pytest.mark.parametrize("number", [0, 6, 11, 68, 72, pytest.param(17, marks=pytest.mark.long)])
+@pytest.mark.parametrize("number", [0, 6, 11, 68, 72, 438, 694, pytest.param(17, marks=pytest.mark.long)])
 def test_hosts_see_the_delivery_contract_kept(number: int) -> None:
     verdict = simulate(number)
     assert verdict.faults == []

@@ -74,8 +74,7 @@ class TopicHistory:
     def file_was_read(self) -> None:
         """Resume fetching, and offer the messages that were in the file."""
         self._exchange.fetch_from = anyio.current_time()
-        self._exchange.offer_again(anyio.current_time())
-        self._wake()
+        self.offer()
 
     def can_store(self, size: int) -> bool:
         """Return whether an envelope of ``size`` bytes is small enough to be stored."""
@@ -100,10 +99,14 @@ class TopicHistory:
         self.trim()
         return self.archive.numbered(source, first, last)
 
-    def announce(self) -> None:
-        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
+    def offer(self) -> None:
+        """Invite the neighbours to fetch what they lack."""
         self._exchange.offer_again(anyio.current_time())
         self._wake()
+
+    def announce(self) -> None:
+        """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
+        self.offer()
         self._changed(self._topic_id, True)
 
     def neighbor_up(self, peer: EndpointId) -> None:

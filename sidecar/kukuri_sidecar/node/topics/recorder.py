@@ -35,6 +35,9 @@ class Recorder(Protocol):
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (seq, envelope) for the messages of ``source`` from ``first`` to ``last``, ascending."""
 
+    def offer(self) -> None:
+        """Invite the neighbours to fetch what they lack."""
+
     def announce(self) -> None:
         """Save at once and offer history to the neighbours, as gossip did not carry a stored message."""
 

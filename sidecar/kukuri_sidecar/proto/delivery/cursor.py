@@ -60,6 +60,8 @@ def hand_over(topic: TopicState, session: Session, envelope: Envelope, message: 
         or (not store.holds(session.key, envelope.seq) and topic.is_of_our_time(session, envelope, now))
     ):
         topic.driver.deliver(envelope, message)
+    if store and message.is_late:
+        store.offer()  # A neighbour that came after this message takes it only as history.
     message.id = b""
 
 
@@ -86,10 +88,20 @@ def report_claimed_gap(topic: TopicState, session: Session, now: float) -> None:
         # By the author's own clock, the refused messages are from before we came.
         due = first if session.offset_ms is None else max(first, session.refused + 1)
         for hole in session.delivered.holes(due, session.top_claimed):
-            topic.driver.gap(session, *hole)
+            _report_unstored(topic, session, *hole)
         session.reported, session.reported_at = session.top_claimed, now
         pass_on(topic, session, session.top_claimed, now)
     session.top_claimed = 0
+
+
+def _report_unstored(topic: TopicState, session: Session, first: int, last: int) -> None:
+    """Report a range as gaps, except for what the history delivered before we knew the session."""
+    store = topic.driver.store
+    stored = [number for number, _ in store.numbered(session.key, first, last)] if store else []
+    for number in [*stored, last + 1]:
+        if first < number:
+            topic.driver.gap(session, first, number - 1)
+        first = number + 1
 
 
 def pass_on(topic: TopicState, session: Session, top: int, at: float) -> None:

@@ -37,6 +37,9 @@ class Store(Protocol):
     def numbered(self, source: bytes, first: int, last: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, envelope) of the stored messages in a range, ascending."""
 
+    def offer(self) -> None:
+        """Invite the neighbours to fetch what they lack."""
+
 
 class Driver(Protocol):
     """The surroundings of one topic's delivery. No method calls back into the delivery."""
