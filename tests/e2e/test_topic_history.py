@@ -168,3 +168,17 @@ async def test_nothing_is_loaded_or_written_where_history_is_off(tmp_path: Path)
     assert "node.history.history" in imports
     assert [name for name in ("sqlite3", "wire.history", "history.archive") if name in imports] == []
     assert files(tmp_path) == []
+
+
+async def test_who_leaves_and_joins_again_gets_the_history_again() -> None:
+    topic, said = new_topic(), [b"one", b"two"]
+    async with nodes(2) as (author, reader):
+        await meet(topic, author, reader, **KEEP)
+        for payload in said:
+            await author.publish(topic, payload)
+        await reader.wait_messages(topic, 2)
+        await reader.call("topic.leave", topic_id=topic)
+        await reader.join(topic, author.address, **KEEP)
+        assert await reader.wait_messages(topic, 4) == said + said[::-1]
+        late = [event["late"] for event in reader.events if event["type"] == "topic.message"]
+        assert late == [False, False, True, True]

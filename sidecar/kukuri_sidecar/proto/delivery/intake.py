@@ -71,7 +71,7 @@ class Intake:
                 self._topic.driver.judged(message, verdict)
 
     def take_stored(self, envelope: Envelope, message: Logged, now: float) -> None:
-        """Deliver a verified message that the history has just fetched, unless it was delivered before."""
+        """Deliver a verified message that the history has just fetched, unless this membership has."""
         topic, number = self._topic, envelope.seq
         session = topic.log.find(topic.topic_id, envelope.session_key)
         if (
@@ -80,6 +80,9 @@ class Intake:
         ):
             session = topic.log.session(topic.topic_id, envelope.session_key)
         if session and number in session.delivered:
+            if number <= session.left_at:  # Leaving has deleted the history, so the host expects it anew.
+                message.is_late = True
+                topic.driver.deliver(envelope, message)
             return
         if session and 0 < session.next <= number and self._is_due(session, envelope, now):
             session.fetched.add(number)

@@ -70,7 +70,7 @@ class Session(Struct, eq=False):
     # A number above ``top`` that we will not fetch, but pass on for members who may be owed it.
     hearsay: int = 0
     hearsay_at: float = -inf
-    left_at: int = 0  # The ``top`` at which we last left the topic.
+    left_at: int = 0  # The highest number that we had when we last left the topic.
     has_lost: bool = False  # Whether the memory limit has evicted a message before its delivery.
     is_throttled: bool = False  # While the author exceeds its rate, only repair supplies its messages.
     moved_at: float = -inf
@@ -188,7 +188,8 @@ class Log:
                     table[name] = new = Session(
                         topic_id, old.key, old.known_from, is_own=old.is_own, delivered=old.delivered
                     )
-                    new.heard_at, new.left_at = old.heard_at, max(old.left_at, old.top)
+                    new.heard_at = old.heard_at
+                    new.left_at = max(old.left_at, old.top, old.delivered.highest)
 
     def on_deadline(self, now: float) -> None:
         """Drop the delivered messages that are older than ``KEEP_S``."""

@@ -23,6 +23,11 @@ class NumberSet:
         return bisect_right(self._edges, number) % 2 == 1
 
     @property
+    def highest(self) -> int:
+        """The highest number in the set; 0 if it is empty."""
+        return self._edges[-1] - 1 if self._edges else 0
+
+    @property
     def is_full(self) -> bool:
         """Whether another range would fill a hole."""
         return len(self._edges) >= 2 * MAX_RANGES
