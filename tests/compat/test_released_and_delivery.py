@@ -4,7 +4,8 @@ import anyio
 import pytest
 
 from e2e.hosts import new_topic, peer_info, topic_info, until
-from e2e.signed_calls import collect, events, gather, hears, numbered, outcomes, stored, stream
+from e2e.signed_calls import collect, events, gather, hears, numbered, outcomes, stream
+from e2e.test_topic_history import kept
 from peers import released
 from peers.sidecar import node
 
@@ -48,7 +49,7 @@ async def test_history_passes_both_ways(who_is_late: str) -> None:
         await author.call("topic.leave", topic_id=topic)
         await gather(topic, keeper, late, history={})
         assert all(event["late"] for event in await collect(late, "topic.message", topic, len(said)))
-        assert await stored(late, topic) == said
+        assert await kept(late, topic) == said
         assert sorted(late.messages(topic)) == sorted(said)
         for host, other in ((ours, old), (old, ours)):
             assert (await peer_info(host, other.endpoint_id))["faults"] == {}

@@ -1,6 +1,5 @@
 """What the tests of delivery in signed topics share."""
 
-import base64
 import signal
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -97,13 +96,3 @@ async def hears(host: Sidecar, topic: str, payloads: Sequence[bytes]) -> None:
 
 async def outcomes(host: Sidecar, topic: str, count: int) -> list[str]:
     return [event["state"] for event in await collect(host, "topic.published", topic, count)]
-
-
-async def stored(host: Sidecar, topic: str) -> list[bytes]:
-    """Return the payloads of the history, oldest first."""
-    payloads, before = [], None
-    while True:
-        page = await host.call("topic.history", topic_id=topic, before=before)
-        payloads += [base64.b64decode(message["payload_b64"]) for message in page["messages"]]
-        if (before := page["before"]) is None:
-            return payloads[::-1]

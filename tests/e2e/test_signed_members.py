@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from e2e.hosts import new_topic, nodes, until
-from e2e.signed_calls import collect, events, gather, hears, insist, node_ahead, numbered, outcomes, stored
+from e2e.signed_calls import collect, events, gather, hears, insist, node_ahead, numbered, outcomes
+from e2e.test_topic_history import kept
 from peers.sidecar import node
 
 pytestmark = pytest.mark.anyio
@@ -20,11 +21,11 @@ async def test_what_is_written_alone_survives_a_restart_and_reaches_the_next_mem
     for part in (said[:10], said[10:]):
         async with node(data_dir=str(tmp_path)) as author:
             await author.join(topic, **KEEPING)
-            assert await stored(author, topic) == said[: said.index(part[0])]
+            assert await kept(author, topic) == said[: said.index(part[0])]
             for payload in part:
                 assert (await author.publish(topic, payload, if_isolated="queue"))["state"] == "queued"
     async with node(data_dir=str(tmp_path)) as author, node() as guest:
-        assert await stored(author, topic) == said
+        assert await kept(author, topic) == said
         await guest.join(topic, author.address, **KEEPING)
         await collect(guest, "topic.message", topic, len(said))
         assert sorted(guest.messages(topic)) == sorted(said)
@@ -54,7 +55,7 @@ async def test_cursors_do_not_push_typing_out_of_history(cursors: str) -> None:
             await insist(mover, topic, cursor, **more)
         await collect(other, "topic.message", topic, 1600 if mover is typist else 300)
         await collect(typist, "topic.message", topic, 0 if mover is typist else 1300)
-        assert [payload for payload in await stored(other, topic) if payload in typed] == typed
+        assert [payload for payload in await kept(other, topic) if payload in typed] == typed
         await late.join(topic, typist.address, **KEEPING)
 
         async def has_all() -> bool:
@@ -62,7 +63,7 @@ async def test_cursors_do_not_push_typing_out_of_history(cursors: str) -> None:
 
         await until(has_all, "300 characters")
         if mover is typist:
-            assert await stored(late, topic) == typed
+            assert await kept(late, topic) == typed
             assert [gap for gap in events(late, "topic.gap", topic) if gap["keep"]] == []
 
 
@@ -84,5 +85,5 @@ async def test_own_messages_come_back_after_a_restored_backup(tmp_path: Path) ->
             assert base64.b64decode(restored["payload_b64"]) == b"after the backup"
             for key in ("message_id", "author_session", "author_seq", "author_time_ms"):
                 assert restored[key] == heard[key]
-            assert await stored(author, topic) == [b"before the backup", b"after the backup"]
+            assert await kept(author, topic) == [b"before the backup", b"after the backup"]
             assert (events(author, "topic.restored", topic), author.messages(topic)) == ([restored], [])
