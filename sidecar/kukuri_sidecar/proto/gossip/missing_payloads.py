@@ -10,6 +10,8 @@ from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.proto.gossip.limits import Total
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
+WAITING = -inf  # The ``due`` of a payload whose announcers all have too many unanswered Grafts.
+
 
 class MissingPayload:
     """A payload that was announced and has not arrived."""
@@ -32,7 +34,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
     Their number is limited per peer, per topic and across all topics (``total``).
     """
 
-    __slots__ = ("_config", "_in_flight", "_promised", "_serial", "_timers", "_total")
+    __slots__ = ("_config", "_in_flight", "_promised", "_retry_at", "_serial", "_timers", "_total")
 
     def __init__(self, config: BroadcastConfig, total: Total) -> None:
         self._config = config
@@ -43,6 +45,7 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
         # Heap of Graft timers, as (deadline, tie-breaker, message id). Stale timers are skipped when popped.
         self._timers: list[tuple[float, int, MessageId]] = []
         self._serial = 0
+        self._retry_at = inf  # When to look again whether a waiting payload can be requested.
 
     def add(self, sender: EndpointId, message_id: MessageId, hops: int, now: float) -> MissingPayload | None:
         """Record an IHave from ``sender``. Return the payload's entry, or None if a limit is reached."""
@@ -92,15 +95,18 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
 
     def schedule(self, message_id: MessageId, missing: MissingPayload, at: float) -> None:
         """Set the payload's Graft timer to the first timer tick after ``at``."""
-        tick = self._config.graft_tick_s
-        missing.due = (int(at / tick) + 1) * tick
+        missing.due = self._tick_after(at)
         self._serial += 1
         heapq.heappush(self._timers, (missing.due, self._serial, message_id))
+
+    def wait(self, missing: MissingPayload, until: float) -> None:
+        """Let a payload wait for a free Graft. All share one timer, because thousands may wait."""
+        missing.due, self._retry_at = WAITING, min(self._retry_at, self._tick_after(until))
 
     @property
     def graft_at(self) -> float:
         """The deadline of the earliest Graft timer; infinite if there is none."""
-        return self._timers[0][0] if self._timers else inf
+        return min(self._timers[0][0] if self._timers else inf, self._retry_at)
 
     def take_due(self, now: float) -> Iterator[tuple[MessageId, MissingPayload]]:
         """Remove the expired Graft timers, and yield the payloads that are still missing."""
@@ -112,6 +118,15 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
             missing = self.get(message_id)
             if missing is not None and missing.due == at:
                 yield message_id, missing
+        if now < self._retry_at:
+            return
+        self._retry_at = inf
+        for promised in self._promised.values():
+            for message_id in promised:
+                if (missing := self[message_id]).due == WAITING:
+                    yield message_id, missing
+                    if missing.due == WAITING:  # This peer has no Graft free for the others either.
+                        break
 
     def start_graft(self, missing: MissingPayload) -> tuple[EndpointId, int] | None:
         """Choose the peer to request a payload from, and count that Graft as in flight.
@@ -139,6 +154,10 @@ class MissingPayloads(dict[MessageId, MissingPayload]):
             "gossip.missing_of_peer": (max(map(len, promised), default=0), config.max_missing_per_peer),
             "gossip.grafts_of_peer": (max(in_flight, default=0), config.max_grafts_per_peer),
         }
+
+    def _tick_after(self, at: float) -> float:
+        tick = self._config.graft_tick_s
+        return (int(at / tick) + 1) * tick
 
     def _settle(self, missing: MissingPayload) -> None:
         """Remove an answered or abandoned Graft from the in-flight count."""

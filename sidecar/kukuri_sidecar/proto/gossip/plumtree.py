@@ -536,9 +536,10 @@ class PlumTree:
             self._to_eager(peer)
             self._counters.grafts_sent += 1
             out.append(Send((peer,), self._topic_id, Graft(message_id, hops)))
-        if missing.sources or missing.asked is not None:
             # Retry with another peer if the payload still does not arrive (PlumTree paper, p. 9).
             self._missing.schedule(message_id, missing, now + self.timing.retry_s)
+        elif missing.sources:
+            self._missing.wait(missing, now + self.timing.retry_s)
         else:
             # No peer is left to ask. A later IHave will register the payload as missing again.
             self._missing.drop(message_id, missing)
