@@ -225,6 +225,16 @@ async def test_few_peers_are_dialled_at_a_time(world: World, count: int) -> None
     assert len(a.endpoint.dials) == count
 
 
+async def test_dials_to_addresses_from_gossip_do_not_hold_up_the_hosts(world: World) -> None:
+    a, b = await world.node(), await world.node()
+    for number in range(2 * MAX_PARALLEL_DIALS):
+        peer = EndpointId(bytes([100 + number]) * 32)
+        a.peers.learn(PeerHint(peer, (HostPort(*dead(number, 1)[0]),)), "ticket")
+        a.peers.want(peer)
+    await anyio.sleep(0.1)
+    assert (await a.peers.connect(b.hint, 2 * CONNECT_S)).endpoint_id == b.id
+
+
 async def test_strangers_cannot_aim_us_at_an_address(world: World) -> None:
     """Many ids are announced at one address. The application itself may dial it without this limit."""
     a = await world.node(connect={"backoff_min_ms": 60_000, "timeout_ms": 1_000})

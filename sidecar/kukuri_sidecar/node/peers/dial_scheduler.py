@@ -28,6 +28,7 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
+# The host's dials have as many slots again, so that addresses from strangers cannot hold them up.
 MAX_PARALLEL_DIALS = 8
 # If a peer is already being dialled, the connectivity check waits this long for that dial before it starts
 # another. The value covers three round trips on a bad network.
@@ -79,7 +80,8 @@ class DialScheduler:
         self._established = established
         self._announce = announce
         self._tasks: TaskGroup | None = None
-        self._slots: anyio.CapacityLimiter | None = None
+        self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
+        self._host_slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
 
     def configure(self, config: Config) -> None:
         """Store the new configuration for future dials."""
@@ -87,7 +89,6 @@ class DialScheduler:
 
     def open(self, tasks: TaskGroup) -> None:
         """Enable dialling. Dials will run in the task group ``tasks``."""
-        self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
         self._tasks = tasks
 
     def close(self) -> None:
@@ -101,7 +102,8 @@ class DialScheduler:
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
-        return {"parallel_dials": (self._slots.borrowed_tokens if self._slots else 0, MAX_PARALLEL_DIALS)}
+        busiest = max(self._slots.borrowed_tokens, self._host_slots.borrowed_tokens)
+        return {"parallel_dials": (busiest, MAX_PARALLEL_DIALS)}
 
     def start(
         self,
@@ -169,7 +171,6 @@ class DialScheduler:
         Raises the same errors as ``QuicEndpoint.dial``.
         """
         assert self.endpoint is not None  # noqa: S101 - the pool sets it before any dial
-        assert self._slots is not None  # noqa: S101
         async with self._slots:
             connection = await self.endpoint.dial(
                 None,
@@ -265,8 +266,7 @@ class DialScheduler:
         self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
     ) -> Connection | None:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
-        assert self._slots is not None  # noqa: S101 - open() sets it before any dial
-        async with self._slots:
+        async with self._host_slots if peer.is_for_host else self._slots:
             if is_here():
                 return None
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)
