@@ -8,6 +8,7 @@ loop iteration or, under load, with the next batch (proto/quic/send_batcher.py).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from math import inf
 from typing import TYPE_CHECKING
 
 import anyio
@@ -75,6 +76,10 @@ ANY_V4 = SocketAddr("0.0.0.0", 0)  # noqa: S104 - peers must be able to reach us
 # If a timer fires this late, our process has stalled. We then read the sockets before handling timeouts,
 # because unread packets may show that a peer is still alive.
 STALL_S = 0.2
+# A handshake packet costs milliseconds, so a burst of them yields to the event loop after this long.
+TURN_S = 0.002
+MAX_UNREAD = 256  # Beyond this many datagrams waiting for their turn, we no longer yield.
+LONG_HEADER = b"\x80"  # Every packet of a handshake begins with this byte or a higher one.
 
 
 class QuicConfig(Struct, frozen=True):
@@ -150,6 +155,7 @@ class QuicEndpoint:
         self._core = EndpointCore(secret, alpns=alpns, limits=_feasible(config.limits), rng=rng)
         self._connections: dict[ConnectionCore, Connection] = {}
         self._dials: dict[ConnectionCore, _Dial] = {}
+        self._unread: list[Datagram] = []
         self._work = anyio.Event()  # Setting this event makes ``_flush_loop`` transmit pending data.
         self._alarm = MovableTimer()
         self._batcher = SendBatcher()
@@ -330,9 +336,7 @@ class QuicEndpoint:
 
     def relayed(self, batch: list[Datagram]) -> None:
         """Process datagrams received from relays. Each source address is the sender's virtual address."""
-        now = anyio.current_time()
-        self._core.receive(batch, now)
-        self._pump(now)
+        self._receive(batch, anyio.current_time())
 
     def close_relayed(self) -> None:
         """Close the connections that go through relays, because relays are being disabled."""
@@ -364,21 +368,36 @@ class QuicEndpoint:
     def _on_batch(self, batch: list[Datagram]) -> None:
         self._take(batch, anyio.current_time())
 
-    def _take(self, batch: list[Datagram], now: float) -> None:
+    def _take(self, batch: list[Datagram], now: float, turn_s: float = TURN_S) -> None:
         if self._other_datagrams is not None:
             cids = self._core.our_cids
             others = [item for item in batch if classify(item[0], cids) is not Kind.QUIC]
             if others:
                 batch = [item for item in batch if classify(item[0], cids) is Kind.QUIC]
                 self._other_datagrams(others)
-        self._core.receive(batch, now)
+        self._receive(batch, now, turn_s)
+
+    def _receive(self, batch: list[Datagram], now: float, turn_s: float = TURN_S) -> None:
+        """Process the datagrams in order, leaving the rest to the next iteration if handshakes take long."""
+        unread, self._unread = self._unread + batch, []
+        turn_ends_at, done = now + turn_s, 0
+        for end, (data, _) in enumerate(unread, 1):
+            if data >= LONG_HEADER and end < len(unread):
+                self._core.receive(unread[done:end], now)
+                self._pump(now)
+                done, now = end, anyio.current_time()
+                if now > turn_ends_at and len(unread) - done <= MAX_UNREAD:
+                    self._unread = unread[done:]
+                    self._work.set()
+                    return
+        self._core.receive(unread[done:], now)
         self._pump(now)
 
     async def _flush_loop(self) -> None:
         while True:
             await self._work.wait()
             self._work = anyio.Event()
-            self._pump(anyio.current_time())
+            self._receive([], anyio.current_time())
 
     def _wakes_at(self) -> float:
         return self._batcher.at if self._batcher.is_on else self._core.deadline()
@@ -387,8 +406,10 @@ class QuicEndpoint:
         is_batching = self._batcher.is_on
         if is_batching and now < self._batcher.at:
             return
-        if is_batching or now >= self._alarm.at + STALL_S:
+        if now >= self._alarm.at + STALL_S:
             # Datagrams may have queued up unread. Process them first, so that no live peer times out.
+            self._take(self._carriers.drain(), now, turn_s=inf)
+        elif is_batching:
             self._take(self._carriers.drain(), now)
         if now >= self._core.deadline():
             self._core.on_deadline(now)

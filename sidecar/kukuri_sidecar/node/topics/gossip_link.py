@@ -37,6 +37,10 @@ MAX_EARLY_FRAMES = 16_384
 # A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
 # bans a peer that stays above 1,100 frames.
 RELEASED_PUSH_PER_S = 200.0
+# A burst of received frames is handled in portions, and yields to the event loop after ``TURN_S``.
+PORTION_FRAMES = 32
+PORTION_BYTES = 16 * 1024
+TURN_S = 0.002
 BAD_FRAME_CODE = 1
 # iroh-gossip closes connections with this reason phrase and error code 0.
 CLOSE_GOODBYE = "close from disconnect"
@@ -63,8 +67,8 @@ class LinkOwner(Protocol):
     def hold_credit(self, link: GossipLink, wait_s: float) -> None:
         """Throttle the peer: wait ``wait_s`` before granting it more flow control credit."""
 
-    def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel the timer that would grant the throttled peer more flow control credit."""
+    def read_later(self, link: GossipLink) -> None:
+        """Call ``link.read`` in the next event loop iteration."""
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
         """Called with the payloads that we could not forward because we lacked bandwidth."""
@@ -356,11 +360,17 @@ class GossipLink:
             bodies = reader.feed(data)
         except DecodeError:
             bodies = []
-        most = self.intake.portion
-        while len(bodies) > most:
-            self._take(_Portion(stream_id, reader.topic_id, bodies[:most]), now)
-            bodies = bodies[most:]
-        self._take(_Portion(stream_id, reader.topic_id, bodies, len(data), end), now)
+        first = size = 0
+        for last, body in enumerate(bodies[:-1], 1):
+            size += len(body)
+            if size >= PORTION_BYTES or last - first >= min(PORTION_FRAMES, self.intake.portion):
+                self._early.append(_Portion(stream_id, reader.topic_id, bodies[first:last]))
+                first, size = last, 0
+        self._early.append(_Portion(stream_id, reader.topic_id, bodies[first:], len(data), end))
+        self.early_frames += len(bodies)
+        while self.early_frames > MAX_EARLY_FRAMES:
+            self._take_early(now)
+        self.read(now)
         if reader.skipped and reader.topic_id is not None:
             self._owner.skipped(self, reader.topic_id, reader.skipped)
         if reader.failure:
@@ -368,14 +378,13 @@ class GossipLink:
             # sending on all streams.
             connection.close(BAD_FRAME_CODE, f"bad frame: {reader.failure.reason}")
 
-    def _take(self, portion: _Portion, now: float) -> None:
-        if not self.is_too_fast:
-            self._hand_over(portion, now)
-            return
-        self._early.append(portion)
-        self.early_frames += len(portion.bodies)
-        while self.early_frames > MAX_EARLY_FRAMES:
+    def read(self, now: float) -> None:
+        """Pass buffered frames on, for one turn and as far as the peer's rate limit allows."""
+        while self._early and (self._has_left or not self.is_too_fast):
             self._take_early(now)
+            if self._early and anyio.current_time() > now + TURN_S:
+                self._owner.read_later(self)
+                return
 
     def _take_early(self, now: float) -> None:
         portion = self._early.popleft()
@@ -389,7 +398,7 @@ class GossipLink:
         wait_s = self.intake.take(now, stream_id, len(bodies), size, cap_s)
         # Do not blame the peer for a wait that our own download cap causes.
         self.is_too_fast = wait_s > cap_s
-        if wait_s:
+        if wait_s and not self._has_left:
             self._owner.hold_credit(self, wait_s)
         else:
             self.connection.consume(stream_id, size)
@@ -402,14 +411,6 @@ class GossipLink:
 
     def return_credit(self, now: float) -> None:
         """Process buffered frames and grant flow control credit, within our rate limit for the peer."""
-        if self._has_left:
-            # The peer has disconnected. Process only some of its buffered frames per event loop iteration, so
-            # that other peers do not starve.
-            self._take_early(now)
-            self._owner.cancel_credit(self)
-            if self._early:
-                self._owner.hold_credit(self, 0.0)
-            return
         cap_s = self._bandwidth.down_wait_s(now)
         credit, wait_s = self.intake.release(now, cap_s)
         for stream_id, size in credit.items():
@@ -418,8 +419,7 @@ class GossipLink:
         self.is_too_fast = debt_s > cap_s
         if wait_s or self.is_too_fast:
             self._owner.hold_credit(self, max(wait_s, debt_s))
-        while self._early and not self.is_too_fast:
-            self._take_early(now)
+        self.read(now)
 
     def note_goodbye(self) -> None:
         """Record that the current frame is a Disconnect, so that the end of its stream is expected."""
@@ -477,13 +477,12 @@ class GossipLink:
     def closed(self, connection: Connection, reason: ConnectionLost) -> None:
         """Report that the connection has closed.
 
-        After a close by the peer, we still process the frames in our receive buffer. QUIC has acknowledged
-        these frames, so the peer considers them delivered.
+        We still process the buffered frames, which QUIC has acknowledged, unless we closed on a flood.
         """
         self._owner.link_closed(self, reason)
-        if self._early and reason.by_peer:
+        if self._early and (reason.by_peer or not self.is_too_fast):
             self._has_left = True
-            self._owner.hold_credit(self, 0.0)
+            self._owner.read_later(self)
 
     @property
     def has_incoming(self) -> bool:

@@ -401,9 +401,9 @@ class Swarm:
             ("credit", link), anyio.current_time() + min(wait_s, CREDIT_INTERVAL_S), link.return_credit
         )
 
-    def cancel_credit(self, link: GossipLink) -> None:
-        """Cancel the timer that would grant a throttled peer more flow control credit."""
-        self._timer_queue.cancel(("credit", link))
+    def read_later(self, link: GossipLink) -> None:
+        """Go on with the link's buffered frames in the next event loop iteration."""
+        self._timer_queue.set(("read", link), anyio.current_time(), link.read)
 
     def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
         """Send IHaves for payloads that we lacked the bandwidth to forward, so the peer can request them."""
@@ -457,7 +457,7 @@ class Swarm:
         self._dirty.pop(link, None)
         self._turns.leave(link)
         self._timer_queue.cancel(("finish", link))
-        self.cancel_credit(link)
+        self._timer_queue.cancel(("credit", link))
         was_written = self._links.remove(link)
         self._watch.closed(link)
         if was_written:
