@@ -36,7 +36,8 @@ DELIVERED_WITHIN_S = 15.0  # after the end of the attack
 BACK_WITHIN_S = 60.0
 BACK_SHARE = 1.10  # memory may end at most 10 % above its size before the attack
 ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{ROOT / 'sidecar'}:{ROOT / 'tests'}"}
-NICE = "5"  # for attackers, so that the victim gets the machine's two cores first
+# Honest peers and attackers stand for other machines, so the victim and its host get the cores first.
+HONEST_NICE, NICE = "8", "13"
 
 
 @dataclass(frozen=True)
@@ -95,16 +96,17 @@ async def party(place: Street, victim: Conditions) -> AsyncIterator[list[Member]
         members = []
         for number, is_rust in enumerate(kinds):
             home = place.host()
+            prefix = [*home.prefix, "nice", "-n", HONEST_NICE if number else "0"]
             if is_rust:
                 peer = rust_peer(
                     bind=f"{home.address}:4433",
-                    prefix=home.prefix,
+                    prefix=prefix,
                     mdns=not number and "enable_local" in victim.config,
                 )
             else:
                 net = {"net": {"bind_v4": f"{home.address}:4433", "bind_v6": None}}
                 config = net if number else {**net, **victim.config}
-                peer = node(frozen=True, prefix=home.prefix, config=config)
+                peer = node(frozen=True, prefix=prefix, config=config)
             members.append(Member(await stack.enter_async_context(peer)))
         yield members
 
