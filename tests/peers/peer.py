@@ -214,10 +214,16 @@ class RustPeer:
         return [str(peer) for peer in answer["neighbors"]]
 
     async def connect_probe(
-        self, peer: str, alpn: str = "/iroh-gossip/1", *, timeout_s: float = 5.0, hold_s: float = 0.0
+        self,
+        peer: str,
+        alpn: str = "/iroh-gossip/1",
+        *,
+        timeout_s: float = 5.0,
+        hold_s: float = 0.0,
+        say: str | None = None,
     ) -> Event:
         """Dial without gossip and disconnect after `hold_s`. PeerError carries the QUIC or TLS reason."""
-        fields = {"timeout_ms": round(timeout_s * 1000), "hold_ms": round(hold_s * 1000)}
+        fields = {"timeout_ms": round(timeout_s * 1000), "hold_ms": round(hold_s * 1000), "say": say}
         return await self.command("connect_probe", within_s=timeout_s + 1, peer=peer, alpn=alpn, **fields)
 
     async def stats(self) -> Event:

@@ -28,9 +28,9 @@ class Member(Node):
 
     async def run(self, folder: Path | None, *, task_status) -> None:
         self.profile = Profile.open(folder) if folder else None
-        self.history = History(self.context, self.topics, self.peers.reputation, self.profile, ())
+        self.history = History(self.context, self.peers, self.topics, self.profile, ())
         self.sent, self.offers = [], []
-        streams = self.topics.swarm.history
+        streams = self.history.sender
         write = streams._write
 
         def note(peer, stream, body) -> None:

@@ -63,7 +63,6 @@ class Node:
             context,
             self.peers,
             lambda: encode_peer_data(None, [self.endpoint.address]),
-            self.endpoint.carried,
         )
 
     def _emit(self, event: Event) -> None:

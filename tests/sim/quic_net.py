@@ -165,6 +165,9 @@ class SimEndpoint:
     def carried(self) -> tuple[int, int]:
         return self.sent, self.received
 
+    def accept_alpn(self, alpn: str) -> None:
+        """Do nothing: every ALPN is accepted here."""
+
     def ping_all(self) -> None:
         """Do nothing: addresses never change here."""
 
@@ -205,6 +208,7 @@ class SimEndpoint:
         mine = SimConnection(self.net, self, target, inbound=False)
         theirs = SimConnection(self.net, target, self, inbound=True)
         mine.twin, theirs.twin = theirs, mine
+        mine.alpn = theirs.alpn = alpn
         if all(address in self.relays.values() for address in tried if self.net.at.get(address) is target):
             mine.path = theirs.path = "relay"
         user = target.accept(theirs)

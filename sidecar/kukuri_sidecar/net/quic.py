@@ -211,6 +211,10 @@ class QuicEndpoint:
         self._core.configure(_feasible(limits))
         self.wake()
 
+    def accept_alpn(self, alpn: str) -> None:
+        """Accept inbound connections with this protocol too."""
+        self._core.accept_alpn(alpn)
+
     def bind(self, v4: SocketAddr | None, v6: SocketAddr | None, *, anew: bool = False) -> UdpSockets:
         """Bind sockets to new local addresses, without using them yet. Raises OSError on failure.
 

@@ -60,7 +60,7 @@ def limits(node: Node) -> QuicLimits:
 
 def caps(node: Node) -> tuple[int, int]:
     """Return the bandwidth caps, up and down."""
-    return node.topics.swarm._bandwidth._caps
+    return node.peers.links.bandwidth._caps
 
 
 def sources(node: Node) -> list[str]:
@@ -180,10 +180,10 @@ PROOFS: dict[str, Proof] = {
     ),
     "limits.publish_per_s": Proof(7, lambda node: node.topics._publisher._rate._rate, 7),
     "limits.messages_per_s_per_peer": Proof(
-        7, lambda node: node.topics.swarm._limits.messages_per_s_per_peer, 7
+        7, lambda node: node.peers.links._limits.messages_per_s_per_peer, 7
     ),
     "limits.bytes_per_s_per_peer": Proof(
-        70_000, lambda node: node.topics.swarm._limits.bytes_per_s_per_peer, 70_000
+        70_000, lambda node: node.peers.links._limits.bytes_per_s_per_peer, 70_000
     ),
     "limits.handshakes_per_s": Proof(7, lambda node: node.endpoint._core._admission._handshakes._rate, 7),
     "limits.connections_per_ip": Proof(7, lambda node: limits(node).max_connections_per_ip, 7),
@@ -193,7 +193,7 @@ PROOFS: dict[str, Proof] = {
         10_000, lambda node: (caps(node)[0], node.dht._config.serve_bytes_per_s), (10_000, 1_000)
     ),
     "bandwidth.down_bytes_per_s": Proof(10_000, lambda node: caps(node)[1], 10_000),
-    "bandwidth.adaptive": Proof(False, lambda node: node.topics.swarm._bandwidth.is_adaptive, False),
+    "bandwidth.adaptive": Proof(False, lambda node: node.peers.links.bandwidth.is_adaptive, False),
 }
 ELSEWHERE = {"dns.public_fallback": "tests/e2e/test_public_servers.py"} | dict.fromkeys(
     ("log.level", "log.format", "log.modules", "enable_local"), "tests/e2e/test_config.py"

@@ -10,8 +10,8 @@ import pytest
 from kukuri_sidecar.errors import RateLimited
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.config.layers import resolve
+from kukuri_sidecar.node.peers.receive_rate_limit import SLACK
 from kukuri_sidecar.node.states import PeerState
-from kukuri_sidecar.node.topics.receive_rate_limit import SLACK
 from sim.nodes import Node, World, simulated_world, until
 
 pytestmark = pytest.mark.anyio
@@ -51,7 +51,7 @@ async def test_other_rates_count_for_connections_that_live(world: World) -> None
     await one.join()
     await other.join(one.hint)
     await until(lambda: one.neighbors() == 1)
-    (link,) = one.topics.swarm._links.written
+    (link,) = one.peers.links._links.values()
     limits = {"publish_per_s": 1, "messages_per_s_per_peer": 7, "bytes_per_s_per_peer": 70_000}
     one.topics.configure(config(limits=limits))
     assert (link.intake._messages._rate, link.intake._bytes._rate) == (SLACK * 7, 70_000)

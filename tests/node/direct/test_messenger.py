@@ -11,8 +11,8 @@ from kukuri_sidecar.events import PeerMessageEvent
 from kukuri_sidecar.node.config.layers import resolve
 from kukuri_sidecar.node.direct.direct import DirectMessages
 from kukuri_sidecar.node.direct.pending import PendingMessage
+from kukuri_sidecar.node.peers.link import CLOSE_GOODBYE
 from kukuri_sidecar.node.peers.opinions import Opinion
-from kukuri_sidecar.node.topics.gossip_link import CLOSE_GOODBYE
 from sim.nodes import TOPIC, Node, simulated_world, until
 
 pytestmark = pytest.mark.anyio
@@ -29,7 +29,7 @@ class Application:
         self.start()
 
     def start(self) -> None:
-        self.direct = DirectMessages(self.node.context, self.node.peers, self.node.topics.swarm)
+        self.direct = DirectMessages(self.node.context, self.node.peers)
         self.direct.hand_over = self.hand_over
 
     def hand_over(self, event: PeerMessageEvent, done: Callable[[bool], None]) -> bool:
@@ -39,7 +39,7 @@ class Application:
         return self.is_listening
 
     def configure(self, **values: object) -> None:
-        for part in (self.node.context, self.node.topics, self.direct):
+        for part in (self.node.context, self.node.peers, self.node.topics, self.direct):
             part.configure(resolve({"host": values}).config)
 
     def send(self, payload: bytes = b"x", timeout_s: float = 60, **ids: str) -> PendingMessage:
@@ -84,7 +84,7 @@ async def test_crossing_dials_and_lost_connections_neither_repeat_nor_reorder(
     assert [host.read for host in pair] == [said, said]
 
 
-async def test_leaving_the_last_shared_topic_loses_nothing(pair: Pair) -> None:
+async def test_leaving_the_last_shared_topic_keeps_the_connection(pair: Pair) -> None:
     a, b = pair
     await b.node.join()
     await a.node.join(b.node.hint)
@@ -94,7 +94,7 @@ async def test_leaving_the_last_shared_topic_loses_nothing(pair: Pair) -> None:
     await until(lambda: b.read)
     await a.node.topics.leave(TOPIC, forget=True)
     assert await outcome(a.send(b"2")) == "ok"
-    assert (await outcome(first), b.read) == ("duplicate", [b"1", b"2"])
+    assert (await outcome(first), b.read) == ("ok", [b"1", b"2"])
 
 
 @pytest.mark.parametrize("cause", ["timeout", "peer_forgot", "dial_timeout", "cancelled"])

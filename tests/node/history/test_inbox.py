@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 from kukuri_sidecar.node.history.inbox import MAX_INBOX_BYTES, MAX_INBOX_FRAMES, PAUSE_S, HistoryInbox
-from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES
+from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES
 from kukuri_sidecar.proto.history import fetch
 from kukuri_sidecar.wire.envelope import seal, verify_envelope
 from kukuri_sidecar.wire.history import MAX_PAGE_MESSAGES, HistoryPage, decode_history, encode_history
@@ -21,7 +21,9 @@ PAGES = 5
 def inbox_of(member: Member) -> tuple[HistoryInbox, list[bytes]]:
     """Return a new inbox, and the list to which it passes its frames."""
     handled: list[bytes] = []
-    return HistoryInbox(member.timer_queue, member.topics, lambda _, body: handled.append(body)), handled
+    return HistoryInbox(
+        member.timer_queue, member.topics, lambda _, body: handled.append(body), member.history._restart
+    ), handled
 
 
 async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
@@ -36,7 +38,7 @@ async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
         return verify_envelope(envelope, topic_id)
 
     monkeypatch.setattr(fetch, "verify_envelope", counted)
-    hasty.history.received = lambda peer, body: None
+    hasty.history.frames = lambda *_: None
     await hasty.enter()
     await reader.enter(hasty)
     await until(lambda: bool(reader.sent))
@@ -46,9 +48,7 @@ async def test_a_burst_of_pages_is_verified_one_page_per_iteration(
             seal(hasty.secret, TOPIC, b"", ts_ms=hasty.wall_ms() - age_ms, session=age_ms, seq=seq)
             for seq in range(MAX_PAGE_MESSAGES, 0, -1)
         )
-        hasty.topics.swarm.history.send(
-            reader.id, encode_history(HistoryPage(TOPIC, number, False, contents))
-        )
+        hasty.history.sender.send(reader.id, encode_history(HistoryPage(TOPIC, number, False, contents)))
     await until(lambda: len(reader.received) == PAGES * MAX_PAGE_MESSAGES)
     assert list(checks_at.values()) == [MAX_PAGE_MESSAGES] * PAGES
 

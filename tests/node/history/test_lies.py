@@ -60,9 +60,9 @@ async def test_a_lie_costs_only_the_liar(village: Village, lie: str, valid: int)
         request = decode_history(body)
         for content in lies(liar, honest, request)[lie]:
             page = HistoryPage(TOPIC, request.number, False, (content,))
-            liar.topics.swarm.history.send(peer, encode_history(page))
+            liar.history.sender.send(peer, encode_history(page))
 
-    liar.history.received = lambda peer, body: body[0] or answer(peer, body)
+    liar.history.frames = lambda link, _, bodies: [answer(link.peer, one) for one in bodies if not one[0]]
     await liar.enter()
     await victim.enter(liar, limits=replace(DAY, max_messages=MOST))
     await until(lambda: bool(victim.sent))
@@ -84,7 +84,7 @@ async def test_a_neighbour_in_another_topic_gets_no_answer(village: Village) -> 
     await outsider.join(a.hint, topic_id=OTHER_TOPIC)
     await anyio.sleep(5)
     a.sent.clear()
-    outsider.topics.swarm.history.send(a.id, EVERYTHING)
+    outsider.history.sender.send(a.id, EVERYTHING)
     await anyio.sleep(5)
     assert (a.topics.topics_of(outsider.id), a.sent) == ((OTHER_TOPIC,), [])
 
@@ -93,6 +93,6 @@ async def test_a_flood_of_requests_is_answered_once_a_second(village: Village) -
     a, b, _ = await village.talkers(3)
     a.sent.clear()
     for _ in range(250):
-        b.topics.swarm.history.send(a.id, EVERYTHING)
+        b.history.sender.send(a.id, EVERYTHING)
         await anyio.sleep(0.01)
     assert len(a.sent) == 3

@@ -8,8 +8,8 @@ from random import Random
 import anyio
 import pytest
 
+from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.path_upgrades import LOOK_S, REPLACE_AFTER_S
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
 from sim.nodes import World, simulated_world, until
 
@@ -28,7 +28,7 @@ async def test_a_plain_node_that_came_through_a_relay_is_dialled_and_the_relay_l
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A Rust node then writes on the newest connection, but never closes its streams on the old one."""
-    monkeypatch.setattr(GossipLink, "finish", lambda _: None)
+    monkeypatch.setattr(Link, "finish", lambda _: None)
     rust, ours = await world.node(), await world.node()
     rust.endpoint.relays[RELAY] = BEHIND_RELAY
     world.net.at[BEHIND_RELAY] = ours.endpoint

@@ -11,11 +11,11 @@ import pytest
 
 from kukuri_sidecar.errors import PeerBlocked, Refused
 from kukuri_sidecar.events import TopicMessageEvent
+from kukuri_sidecar.node.peers.link import MAX_EARLY_FRAMES, Link
 from kukuri_sidecar.node.peers.opinions import Opinion
+from kukuri_sidecar.node.peers.receive_rate_limit import BATCH_FRACTION, SLACK
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.persistence.memory import held_bans, resume_bans
-from kukuri_sidecar.node.topics.gossip_link import MAX_EARLY_FRAMES, GossipLink
-from kukuri_sidecar.node.topics.receive_rate_limit import BATCH_FRACTION, SLACK
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, Fault
 from kukuri_sidecar.wire.gossip_messages import Gossip, IHave, Prune
 from kukuri_sidecar.wire.hashes import message_id
@@ -149,7 +149,7 @@ async def test_so_many_frames_wait_for_their_turn(world: World, over: int) -> No
     burster.say(victim, *[Prune()] * (at_once + MAX_EARLY_FRAMES + over))
     await until(lambda: victim.topics.swarm.counters.frames_in >= before + at_once)
     read = victim.topics.swarm.counters.frames_in - before
-    assert read + victim.topics.swarm.fill()["early_frames"][0] == at_once + MAX_EARLY_FRAMES + over
+    assert read + victim.peers.fill()["early_frames"][0] == at_once + MAX_EARLY_FRAMES + over
     assert (read > at_once) is (over > 0)
 
 
@@ -163,14 +163,15 @@ async def test_what_a_peer_left_behind_is_read_between_other_work(
     await burster.join(victim.hint)
     await until(lambda: victim.neighbors() == 1)
     counters, at_a_time = victim.topics.swarm.counters, []
-    return_credit = GossipLink.return_credit
+    read = Link.read
 
-    def watched(link: GossipLink, now: float) -> None:
+    def watched(link: Link, now: float) -> None:
         before = counters.frames_in
-        return_credit(link, now)
+        read(link, now)
         at_a_time.append(counters.frames_in - before)
 
-    monkeypatch.setattr(GossipLink, "return_credit", watched)
+    monkeypatch.setattr(Link, "read", watched)
+    monkeypatch.setattr("kukuri_sidecar.node.peers.link.TURN_S", -1.0)  # The virtual clock never ends a turn.
     burster.say(victim, *payloads(b"a", 40 * RATE, 0))
     await anyio.sleep(0.1)
     at_a_time.clear()
@@ -183,7 +184,7 @@ async def test_whoever_passes_a_busy_topic_on_is_slowed_down_but_not_banned(worl
     """Otherwise a flood forwarded by honest neighbors would disconnect us from all of them."""
     victim, _, relay = await neighbours(world, 3)
     assert await flood(relay, victim, hops=3, seconds=20) > 20 - 1e-6
-    assert victim.topics.swarm.counters.slowed > 0
+    assert victim.peers.links.traffic.slowed > 0
 
 
 async def test_whoever_announces_what_nobody_has_is_banned(world: World) -> None:

@@ -86,10 +86,10 @@ async def test_a_cap_is_shared_by_all_peers_fairly(world: World) -> None:
 async def test_a_cap_on_receiving_slows_the_sender_down(world: World) -> None:
     """Flow control credit for received data is returned later; no message is lost."""
     a, b = await pair(world)
-    b.topics.swarm.configure(resolve({"host": {"bandwidth": {"down_bytes_per_s": 20_000}}}).config)
+    b.peers.configure(resolve({"host": {"bandwidth": {"down_bytes_per_s": 20_000}}}).config)
     accepted, _ = await flood(a, 2, 100_000)
     await until(lambda: b.received == accepted, 1)
-    assert b.topics.swarm.counters.slowed > 10
+    assert b.peers.links.traffic.slowed > 10
 
 
 @pytest.mark.parametrize("adaptive", [True, False])
@@ -125,7 +125,7 @@ async def test_what_keeps_the_swarm_together_overtakes_messages(world: World, ad
         assert max(joins_s) > 5
     a.endpoint.bytes_per_s = 1_000_000
     await flood(a, 5, 3 * THIN)
-    assert not adaptive or a.topics.swarm.backlog_bytes < 3 * THIN, "what waited has gone"
+    assert not adaptive or a.peers.links.backlog_bytes < 3 * THIN, "what waited has gone"
 
 
 async def test_what_was_not_passed_on_in_time_is_asked_for_later(world: World) -> None:
@@ -142,5 +142,5 @@ async def test_what_was_not_passed_on_in_time_is_asked_for_later(world: World) -
     await until(lambda: hub.neighbors() == 2, 2)
     said, _ = await flood(one, 1, 60_000)
     await until(lambda: len(two.received) == len(said), 30)
-    assert hub.topics.swarm.held_counters.shed > 20
+    assert hub.peers.links.bandwidth.counters.shed > 20
     assert sorted(two.received) == said

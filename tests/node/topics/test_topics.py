@@ -11,16 +11,16 @@ import pytest
 from kukuri_sidecar import events
 from kukuri_sidecar.errors import LimitReached, MessageTooLarge, ModeMismatch, NoNeighbors, UnknownTopic
 from kukuri_sidecar.events import PeerStateEvent, TopicPublishedEvent
+from kukuri_sidecar.node.peers.link import MAX_BACKLOG_BYTES
+from kukuri_sidecar.node.peers.links import SLOW_TIMEOUT_S
 from kukuri_sidecar.node.peers.pool import MAX_SPARE_CONNECTIONS
 from kukuri_sidecar.node.service import NetworkChange
 from kukuri_sidecar.node.states import PeerState, TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.node.topics.gossip_link import MAX_BACKLOG_BYTES
-from kukuri_sidecar.node.topics.link_watch import SLOW_TIMEOUT_S
 from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES
 from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.wire.addr import HostPort, PeerHint
-from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, encode
+from kukuri_sidecar.wire.gossip_messages import ALPN, Gossip, GossipMessage, encode
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from sim.nodes import TOPIC, World, simulated_world, until
@@ -221,7 +221,7 @@ async def test_a_stopped_stream_leaves_no_receipt_waiting(world: World) -> None:
     await until(lambda: a.neighbors() == 1)
     (connection,) = a.endpoint.connections
     connection.reads = False
-    (link,) = a.topics.swarm._links.written
+    (link,) = a.peers.links._links.values()
     a.publish(b"never read", confirm=True)
     await until(lambda: bool(link._unacked))
     connection.user.stream_stopped(connection, link._unacked[0][0], 0)
@@ -439,7 +439,7 @@ async def test_a_peer_has_few_connections_however_often_it_dials(world: World) -
     a, b = await world.node(), await world.node()
     spares = []
     for _ in range(MAX_SPARE_CONNECTIONS + 3):
-        await b.endpoint.dial(a.id, [a.endpoint.address], "", b.peers.accepted, timeout_s=1)  # type: ignore[arg-type]
+        await b.endpoint.dial(a.id, [a.endpoint.address], ALPN, b.peers.accepted, timeout_s=1)  # type: ignore[arg-type]
         await anyio.sleep(0.001)
         spares.append(a.peers.fill()["spare_connections"][0])
     assert spares == [*range(MAX_SPARE_CONNECTIONS + 1), *[MAX_SPARE_CONNECTIONS] * 2]
@@ -462,7 +462,7 @@ async def test_a_neighbor_that_reads_nothing_is_left_after_half_a_minute(
     connection = a.peers.connection(deaf.id)
     assert isinstance(connection, SimConnection)
     connection.reads = False
-    (link,) = [link for link in a.topics.swarm._links.written if link.peer == deaf.id]
+    (link,) = [link for link in a.peers.links._links.values() if link.peer == deaf.id]
     said = 0
     while link.slow_since is None and said < 1_000:
         a.publish(b"%d" % said + bytes(3_000))

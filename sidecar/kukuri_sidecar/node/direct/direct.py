@@ -11,18 +11,20 @@ from anyio.abc import TaskGroup, TaskStatus
 from kukuri_sidecar.events import HandOver
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.direct.header import DIRECT_STREAM
+from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
-from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.proto.direct.limits import MAX_IDLE_INBOXES, MAX_QUEUED, MAX_QUEUED_BYTES
 from kukuri_sidecar.wire.gossip_messages import SkippedFrame
+from kukuri_sidecar.wire.ids import TopicId
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.direct.messenger import Messenger
 
 
-class DirectMessages(Service):
+class DirectMessages(Service, StreamHandler):
     """Sends and receives direct messages.
 
     The ``hand_over`` callback delivers a received message to the application. The default callback refuses
@@ -31,13 +33,12 @@ class DirectMessages(Service):
 
     _tasks: TaskGroup
 
-    def __init__(self, context: NodeContext, peers: PeerPool, swarm: Swarm) -> None:
+    def __init__(self, context: NodeContext, peers: PeerPool) -> None:
         self.hand_over: HandOver = lambda _event, _done: False
         self._context = context
         self._peers = peers
-        self._link_of = swarm.link_of
         self._messenger: Messenger | None = None
-        swarm.direct = self
+        peers.links.serve(DIRECT_STREAM, self)
 
     @property
     def messenger(self) -> Messenger:
@@ -48,7 +49,6 @@ class DirectMessages(Service):
             self._messenger = Messenger(
                 self._context,
                 self._peers,
-                self._link_of,
                 # The lambdas bind late, because ``hand_over`` and ``_tasks`` may not be set yet.
                 lambda event, done: self.hand_over(event, done),
                 lambda task: self._tasks.start_soon(task),
@@ -83,16 +83,26 @@ class DirectMessages(Service):
         )
         return [line] if self._messenger else []
 
-    def max_frame_bytes(self) -> int:
+    def max_frame_bytes(self, header: TopicId) -> int:
         """Return the size above which a received frame is discarded."""
         return self.messenger.max_frame_bytes
 
-    def received(self, link: GossipLink, frames: Sequence[bytes | SkippedFrame]) -> None:
-        """Handle the frames of a peer's direct message stream."""
-        for frame in frames:
-            self.messenger.receive(link, frame)
+    def frames(self, link: Link, header: TopicId, bodies: Sequence[bytes | SkippedFrame]) -> None:
+        """Handle the frames of a peer's direct message stream, and keep the connection for more."""
+        self._peers.leases.release(link.peer, self)
+        for body in bodies:
+            self.messenger.receive(link, body)
 
-    def link_changed(self, link: GossipLink, lost: ConnectionLost | None = None) -> None:
-        """Called when a connection opens, starts closing or closes. ``lost`` is None until it closes."""
+    def skipped(self, link: Link, header: TopicId, frames: Sequence[SkippedFrame]) -> None:
+        """Refuse oversize messages."""
+        self.frames(link, header, frames)
+
+    def linked(self, link: Link) -> None:
+        """Go on sending to the peer."""
         if self._messenger:
-            self._messenger.link_changed(link, lost)
+            self._messenger.link_changed(link, None)
+
+    def unlinked(self, link: Link, reason: ConnectionLost, *, was_written: bool) -> None:
+        """Redial the peer or fail its pending messages."""
+        if self._messenger:
+            self._messenger.link_changed(link, reason)

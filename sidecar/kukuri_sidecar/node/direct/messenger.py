@@ -12,9 +12,9 @@ from kukuri_sidecar.node.direct.pending import PendingMessage, too_large
 from kukuri_sidecar.node.direct.receiver import DirectReceiver
 from kukuri_sidecar.node.direct.sender import DirectSender
 from kukuri_sidecar.node.direct.stream import max_payload_bytes
+from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.score import Fault
 from kukuri_sidecar.wire import direct
@@ -29,13 +29,11 @@ class Messenger:
         self,
         context: NodeContext,
         peers: PeerPool,
-        link_of: Callable[[EndpointId], GossipLink | None],
         hand_over: HandOver,
         start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object],
     ) -> None:
         self.context = context
         self.peers = peers
-        self.link_of = link_of
         self.start_task = start_task
         self.receiver = DirectReceiver(context, peers, hand_over)
         self.senders: dict[EndpointId, DirectSender] = {}
@@ -67,7 +65,7 @@ class Messenger:
         message_id = message_id or f"{self.context.rng.getrandbits(128):032x}"
         return self.senders[peer].send(message_id, after or "", payload, timeout_s)
 
-    def receive(self, link: GossipLink, body: bytes | SkippedFrame) -> None:
+    def receive(self, link: Link, body: bytes | SkippedFrame) -> None:
         """Handle a frame of the peer's direct message stream."""
         if isinstance(body, SkippedFrame):
             if body.message_id:
@@ -90,8 +88,8 @@ class Messenger:
             case direct.DirectWelcome() if sender:
                 sender.welcomed(frame)
 
-    def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
-        """Update the peer's inbox and send queue after a connection opens, starts closing or closes."""
+    def link_changed(self, link: Link, lost: ConnectionLost | None) -> None:
+        """Update the peer's inbox and send queue after a connection opens or closes."""
         self.receiver.release(link.peer)
         if sender := self.senders.get(link.peer):
             sender.link_changed(link, lost)

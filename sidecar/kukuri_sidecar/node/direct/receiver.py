@@ -10,9 +10,9 @@ from functools import partial
 
 from kukuri_sidecar.events import HandOver, PeerMessageEvent
 from kukuri_sidecar.node.direct.stream import max_payload_bytes, write
+from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
 from kukuri_sidecar.proto.direct.inboxes import PeerInbox, PeerInboxes
 from kukuri_sidecar.wire.direct import DirectMessage, DirectReceipt, DirectStatus, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
@@ -22,17 +22,17 @@ class DirectReceiver:
     """Receives direct messages. Each response goes out on the connection that carried the request."""
 
     def __init__(self, context: NodeContext, peers: PeerPool, hand_over: HandOver) -> None:
-        self.inboxes: PeerInboxes[GossipLink] = PeerInboxes(context.rng)
+        self.inboxes: PeerInboxes[Link] = PeerInboxes(context.rng)
         self._context = context
         self._peers = peers
         self._hand_over = hand_over
 
-    def welcome(self, link: GossipLink, number: int) -> None:
+    def welcome(self, link: Link, number: int) -> None:
         """Accept the peer's handshake for direct messages, unless our protocol extensions are disabled."""
         if self._context.config.gossip.announce_capabilities and not link.connection.is_closed:
             write(link, DirectWelcome(number, self.inboxes.open(link.peer).epoch))
 
-    def receive(self, link: GossipLink, message: DirectMessage) -> None:
+    def receive(self, link: Link, message: DirectMessage) -> None:
         """Queue a direct message for the application. Peers that skipped the handshake are ignored."""
         inbox = self.inboxes.active.get(link.peer)
         if inbox is None:
@@ -42,7 +42,7 @@ class DirectReceiver:
         elif len(inbox.queue) == 1:
             self._deliver_next(link.peer, inbox)
 
-    def send_receipt(self, link: GossipLink, number: int, status: DirectStatus) -> None:
+    def send_receipt(self, link: Link, number: int, status: DirectStatus) -> None:
         """Tell the peer whether its message was delivered. Does nothing if we have no inbox for the peer."""
         if link.peer in self.inboxes.active:
             write(link, DirectReceipt(number, status, max_payload_bytes(self._context.config)))
@@ -52,7 +52,7 @@ class DirectReceiver:
         if self._peers.connection(peer) is None:
             self.inboxes.close(peer)
 
-    def _deliver_next(self, peer: EndpointId, inbox: PeerInbox[GossipLink]) -> None:
+    def _deliver_next(self, peer: EndpointId, inbox: PeerInbox[Link]) -> None:
         while inbox.queue:
             message, _ = inbox.queue[0]
             objection = inbox.objection(message)
@@ -63,10 +63,10 @@ class DirectReceiver:
             self._settle(inbox, objection or DirectStatus.NOT_LISTENING)
         self.release(peer)
 
-    def _handed_over(self, peer: EndpointId, inbox: PeerInbox[GossipLink], is_written: bool) -> None:
+    def _handed_over(self, peer: EndpointId, inbox: PeerInbox[Link], is_written: bool) -> None:
         self._settle(inbox, DirectStatus.DELIVERED if is_written else DirectStatus.BUSY)
         self._deliver_next(peer, inbox)
 
-    def _settle(self, inbox: PeerInbox[GossipLink], status: DirectStatus) -> None:
+    def _settle(self, inbox: PeerInbox[Link], status: DirectStatus) -> None:
         message, link = self.inboxes.pop(inbox, status)
         self.send_receipt(link, message.number, status)

@@ -13,12 +13,11 @@ from kukuri_sidecar.errors import Cancelled, Refused, SidecarError, UnsupportedB
 from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.direct.pending import PendingMessage
 from kukuri_sidecar.node.direct.stream import write
+from kukuri_sidecar.node.peers.link import CLOSE_GOODBYE, Link
 from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.service import NodeContext
-from kukuri_sidecar.node.topics.gossip_link import CLOSE_GOODBYE, GossipLink
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.direct.limits import MAX_IDS
-from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.direct import DirectGreeting, DirectMessage, DirectReceipt, DirectWelcome
 from kukuri_sidecar.wire.ids import EndpointId
 
@@ -29,7 +28,7 @@ GREET_AGAIN_S = 1.0
 # messages. One greeting is not enough, because the peer may take up to 1 s to start serving a new connection.
 GREETINGS = 5
 REDIAL_S = 0.5  # Minimum interval between dials. It prevents a busy loop if the peer keeps disconnecting.
-CONGESTED_S = 0.05  # If the connection is congested or closing, we retry sending after this long.
+CONGESTED_S = 0.05  # If the connection is congested or in doubt, we retry sending after this long.
 
 
 class SenderOwner(Protocol):
@@ -39,7 +38,6 @@ class SenderOwner(Protocol):
     peers: PeerPool
     rate: TokenBucket
     senders: dict[EndpointId, DirectSender]
-    link_of: Callable[[EndpointId], GossipLink | None]
     start_task: Callable[[Callable[[], Coroutine[None, None, None]]], object]
 
 
@@ -57,7 +55,7 @@ class DirectSender:
         # number, or None if we have not yet sent the message on the current connection.
         self._pending: dict[PendingMessage, int | None] = {}
         self._number = owner.context.rng.getrandbits(62)
-        self._link: GossipLink | None = None
+        self._link: Link | None = None
         self._epoch: int | None = None
         self._is_welcome = False
         self._greeted_at = -inf
@@ -69,6 +67,7 @@ class DirectSender:
         """Append a direct message to the peer's send queue; return a handle that tracks the delivery."""
         now, message = anyio.current_time(), PendingMessage(message_id, after, payload, self._remove)
         self._pending[message] = None
+        self._owner.peers.leases.hold(self._peer, self)
         self._timers.set(message, now + timeout_s, message.expire)
         self._advance(now)
         return message
@@ -94,13 +93,13 @@ class DirectSender:
                 message.settle(receipt)
                 return
 
-    def link_changed(self, link: GossipLink, lost: ConnectionLost | None) -> None:
+    def link_changed(self, link: Link, lost: ConnectionLost | None) -> None:
         """React to a connection opening or closing.
 
         If the peer refused us or the application asked to disconnect, fail all pending messages. Otherwise
         resume sending, and redial if necessary.
         """
-        if lost and link is self._link and self._owner.link_of(self._peer) is None:
+        if lost and link is self._link and self._owner.peers.links.get(self._peer) is None:
             is_routine = lost.reason in (CLOSE_GOODBYE, "superseded")
             if lost.kind == "closed" and not self._is_welcome and not is_routine:
                 self._fail_all(Refused("the peer closed the connection instead of admitting us"))
@@ -116,18 +115,18 @@ class DirectSender:
 
         Returns the time at which to call this method again, or inf if no timer is needed.
         """
-        link = self._owner.link_of(self._peer)
-        if link is not self._link or (link and link.is_finishing):
+        link = self._owner.peers.links.get(self._peer)
+        if link is not self._link:
             self._start_over(link)
         if link is None:
             return self._connect(now)
         if not self._pending:
             return inf
-        if link.is_finishing:
+        if self._owner.peers.is_in_doubt(self._peer):
             return now + CONGESTED_S
         return self._transmit(link, now) if self._is_welcome else self._greet(link, now)
 
-    def _start_over(self, link: GossipLink | None) -> None:
+    def _start_over(self, link: Link | None) -> None:
         self._link, self._is_welcome = link, False
         self._greeted_at, self._ignored_greetings = -inf, 0
         self._number += 1
@@ -147,13 +146,13 @@ class DirectSender:
 
     async def _dial(self) -> None:
         try:
-            await self._owner.peers.connect(PeerHint(self._peer, (), ()), MAX_TIMEOUT_MS / 1000)
+            await self._owner.peers.dial(self._peer, MAX_TIMEOUT_MS / 1000)
         except SidecarError as error:
             self._fail_all(error)
         self._is_dialling = False
         self._advance(anyio.current_time())
 
-    def _greet(self, link: GossipLink, now: float) -> float:
+    def _greet(self, link: Link, now: float) -> float:
         if now < self._greeted_at + GREET_AGAIN_S:
             return self._greeted_at + GREET_AGAIN_S
         self._ignored_greetings += -inf < self._greeted_at <= link.connection.heard_at
@@ -167,7 +166,7 @@ class DirectSender:
         write(link, DirectGreeting(self._number))
         return now + GREET_AGAIN_S
 
-    def _transmit(self, link: GossipLink, now: float) -> float:
+    def _transmit(self, link: Link, now: float) -> float:
         for message in [message for message, number in self._pending.items() if number is None]:
             if wait_s := self._owner.rate.wait_s(now):
                 return now + wait_s
@@ -186,3 +185,5 @@ class DirectSender:
     def _remove(self, message: PendingMessage) -> None:
         del self._pending[message]
         self._timers.cancel(message)
+        if not self._pending:
+            self._owner.peers.leases.release(self._peer, self)

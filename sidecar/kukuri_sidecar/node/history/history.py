@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -11,7 +11,10 @@ from anyio.abc import TaskStatus
 
 from kukuri_sidecar.errors import DecodeError, ModeMismatch, UnknownTopic
 from kukuri_sidecar.node.history.inbox import HistoryInbox
-from kukuri_sidecar.node.peers.reputation import Reputation
+from kukuri_sidecar.node.history.stream import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistorySender
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.service import Fill, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.storage.profile import Profile
@@ -20,6 +23,7 @@ from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.node.topics.topics import Joined, JoinRequest, Topics
 from kukuri_sidecar.proto.history.limits import MAX_BYTES, MAX_MESSAGES, MAX_TOMBSTONES, HistoryLimits
 from kukuri_sidecar.proto.score import Fault
+from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
 if TYPE_CHECKING:
@@ -31,8 +35,8 @@ SAVE_S = 0.25  # New messages are batched for this long before the history is wr
 RETRY_S = 2.0  # A failed read or write is tried again after this long.
 
 
-class History(Service):
-    """Stores the past messages of topics.
+class History(Service, StreamHandler):
+    """Stores the past messages of topics. It talks only to neighbours, so gossip's leases cover it.
 
     This service must stop after the ``Topics`` service; otherwise the last messages are not saved.
     """
@@ -40,17 +44,15 @@ class History(Service):
     def __init__(
         self,
         context: NodeContext,
+        peers: PeerPool,
         topics: Topics,
-        reputation: Reputation,
         profile: Profile | None,
         remembered: Sequence[RememberedTopic],
-        ahead_s: Callable[[], Sequence[float]] = tuple,
     ) -> None:
-        """``ahead_s`` returns our clock's lead over each connected peer's, in seconds."""
-        self._ahead_s = ahead_s
+        self.sender = HistorySender(context, peers)
         self._context = context
         self._topics = topics
-        self._reputation = reputation
+        self._peers = peers
         self._profile = profile
         self._remembered = remembered
         self._open: dict[TopicId, TopicHistory] = {}
@@ -60,8 +62,11 @@ class History(Service):
         self._retry_at: dict[TopicId, float] = {}  # Holds the topics whose last save had trouble.
         self._has_changed = anyio.Event()
         self._is_urgent = anyio.Event()
-        self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame)
+        self._inbox = HistoryInbox(context.timer_queue, topics, self._handle_frame, self._restart)
         self._lock = anyio.Lock()  # This serialises the loading, saving and deleting of files.
+        peers.links.serve(HISTORY_STREAM, self)
+        peers.on_sidecar.connect(self._restart)
+        topics.swarm.on_hello.connect(self._hello)
 
     @property
     def warnings(self) -> list[str]:
@@ -141,14 +146,27 @@ class History(Service):
             raise UnknownTopic("this topic is not joined")
         raise ModeMismatch("this topic keeps no history: join it in mode signed with `history`")
 
-    def offered(self, peer: EndpointId, topic_id: TopicId) -> None:
-        """Handle a peer's announcement that it stores the topic's past messages."""
-        if history := self._open.get(topic_id):
-            history.receive(peer, None)
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the size of the largest page."""
+        return HISTORY_FRAME_BYTES if self._open else super().max_frame_bytes(header)
 
-    def received(self, peer: EndpointId, body: bytes) -> None:
-        """Queue a received frame of the history sync protocol for decoding and verification."""
-        self._inbox.add(peer, body)
+    def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None:
+        """Queue the frames of a peer's history stream for decoding and verification."""
+        for body in bodies if self._open else ():
+            self._inbox.add(link.peer, body)
+
+    def linked(self, link: Link) -> None:
+        """Begin anew with a neighbour that has reconnected."""
+        self._restart(link.peer)
+
+    def _restart(self, peer: EndpointId) -> None:
+        for topic_id, history in self._open.items():
+            if self._topics.knows(topic_id, peer):
+                history.neighbor_up(peer)
+
+    def _hello(self, peer: EndpointId, topic_id: TopicId, capabilities: Capability) -> None:
+        if Capability.HISTORY in capabilities and (history := self._open.get(topic_id)):
+            history.receive(peer, None)
 
     def _handle_frame(self, peer: EndpointId, body: bytes) -> None:
         """Decode a history frame and pass it to its topic. Penalize the peer for an invalid frame."""
@@ -159,7 +177,7 @@ class History(Service):
             if message and (history := self._open.get(message.topic_id)):
                 history.receive(peer, message)
         except DecodeError:
-            self._reputation.report(peer, Fault.FALSE_HISTORY)
+            self._peers.reputation.report(peer, Fault.FALSE_HISTORY)
 
     def fill(self) -> Fill:
         """Return (used, maximum) for each limit. ``used`` is the highest usage of any one topic or peer."""
@@ -211,7 +229,15 @@ class History(Service):
     def _attach(self, topic_id: TopicId, archive: Archive, saver: Saver | None, is_due: bool) -> None:
         from kukuri_sidecar.node.history.topic_history import TopicHistory
 
-        history = TopicHistory(self._context, self._topics, topic_id, archive, self._changed, self._ahead_s)
+        history = TopicHistory(
+            self._context,
+            self._topics,
+            self.sender,
+            topic_id,
+            archive,
+            self._changed,
+            self._peers.hellos.ahead_s,
+        )
         self._open[topic_id] = history
         if saver:
             self._savers[topic_id] = saver
@@ -219,7 +245,6 @@ class History(Service):
                 history.wait_for_file()
         if is_due:
             self._changed(topic_id, is_urgent=True)
-        self._topics.swarm.history.listener = self
         self._topics.record_with(topic_id, history)
 
     def _changed(self, topic_id: TopicId, is_urgent: bool) -> None:

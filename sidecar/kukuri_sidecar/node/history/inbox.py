@@ -38,11 +38,16 @@ class HistoryInbox:
     """
 
     def __init__(
-        self, timer_queue: TimerQueue, topics: Topics, handle: Callable[[EndpointId, bytes], None]
+        self,
+        timer_queue: TimerQueue,
+        topics: Topics,
+        handle: Callable[[EndpointId, bytes], None],
+        restart: Callable[[EndpointId], None],
     ) -> None:
         self._timer_queue = timer_queue
         self._topics = topics
         self._handle = handle
+        self._restart = restart
         self._queues: dict[EndpointId, _PeerFrames] = {}
         self._next_at = 0.0
 
@@ -85,7 +90,7 @@ class HistoryInbox:
         if queue.bodies and self._topics.topics_of(peer):
             self._queues[peer] = queue
         elif queue.has_overflowed:
-            self._topics.restart_history(peer)
+            self._restart(peer)
         self._next_at = anyio.current_time() + PAUSE_S
         if self._queues:
             self._timer_queue.set(self, self._next_at, self._handle_next)

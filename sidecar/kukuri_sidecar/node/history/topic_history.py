@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import anyio
 
+from kukuri_sidecar.node.history.stream import HistorySender
 from kukuri_sidecar.node.service import NodeContext
 from kukuri_sidecar.node.topics.recorder import MAX_KEPT_ENVELOPE_BYTES
 from kukuri_sidecar.node.topics.topics import Topics
@@ -35,6 +36,7 @@ class TopicHistory:
         self,
         context: NodeContext,
         topics: Topics,
+        sender: HistorySender,
         topic_id: TopicId,
         archive: Archive,
         changed: Callable[[TopicId, bool], None],
@@ -43,6 +45,7 @@ class TopicHistory:
         self.archive = archive
         self._context = context
         self._topics = topics
+        self._sender = sender
         self._topic_id = topic_id
         self._changed = changed
         self._exchange = HistoryExchange(topic_id, archive, context.rng)
@@ -160,7 +163,7 @@ class TopicHistory:
         self.trim()
         if now >= self._expire_at:
             self._expire(now)
-        sender, exchange = self._topics.swarm.history, self._exchange
+        sender, exchange = self._sender, self._exchange
         exchange.largest_bytes = self._largest_bytes
         for peer, message in exchange.poll(now, self._context.wall_ms(), sender.take_turn):
             self._sent_at = now

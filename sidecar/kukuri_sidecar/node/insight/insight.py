@@ -214,7 +214,7 @@ class Insight(Service):
         """Return all metrics, without resetting any counter."""
         services, host, now = self._services, self.host(), anyio.current_time()
         dials, discovery, topics = services.endpoint.dials, services.discovery, services.topics
-        dht, held = services.dht.figures(), services.topics.swarm.held_counters
+        dht, held = services.dht.figures(), services.peers.links.bandwidth.counters
         up, down, *_ = self._rates.per_s(now, self._traffic_totals(), BANDWIDTH_S)
         lookups = {name: self._lookups(tally, now) for name, tally in services.discovery.tallies.items()}
         return Figures(
@@ -300,8 +300,8 @@ class Insight(Service):
             received=totals.delivered,
             duplicates=totals.duplicates,
             invalid=totals.rejected + totals.spoofed,
-            bytes_in=swarm.traffic.bytes_in,
-            bytes_out=swarm.traffic.bytes_out,
+            bytes_in=self._services.peers.links.traffic.bytes_in,
+            bytes_out=self._services.peers.links.traffic.bytes_out,
             eager=eager,
             lazy=lazy,
             grafts=totals.grafts_sent,

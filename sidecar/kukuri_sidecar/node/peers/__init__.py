@@ -1,6 +1,9 @@
-"""Connections to peers, shared by all topics: dialling, admission, reputation and eviction.
+"""Connections to peers, shared by all protocols: dialling, admission, reputation and eviction.
 
-``pool`` keeps one connection per peer. ``dial_scheduler`` decides when to dial, and ``dial`` tries a peer's
+``protocols`` says how a protocol plugs in, and ``leases`` how long a connection stays. ``link`` carries
+frames on one connection, and ``links`` routes them.
+
+``pool`` owns the connections. ``dial_scheduler`` decides when to dial, and ``dial`` tries a peer's
 addresses in parallel. ``searches`` looks up missing addresses. ``eviction`` enforces the pool's size limit.
 
 ``path_upgrades`` migrates outbound connections to a better path, for example from a relay to a direct path.

@@ -50,10 +50,12 @@ class Dial:
         prefers_relays: bool = False,
         by_relay: bool = True,
         only_relay: str | None = None,
+        is_urgent: bool = False,
     ) -> None:
         self.done = anyio.Event()
         self.scope = anyio.CancelScope()
         self.is_given_up = False
+        self.is_urgent = is_urgent
         self.by_relay = by_relay
         self.only_relay = only_relay
         self._endpoint_id = endpoint_id

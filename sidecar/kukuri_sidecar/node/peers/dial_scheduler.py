@@ -63,9 +63,9 @@ class DialScheduler:
         rng: Rng,
         established: Callable[[Connection, str | None], ConnectionUser],
         announce: Callable[[EndpointId, PeerState, str | None], None],
+        unreachable: Callable[[EndpointId, SidecarError], None],
     ) -> None:
         self.endpoint: QuicEndpoint | None = None
-        self.unreachable: Callable[[EndpointId, SidecarError], None] = lambda *_: None
         # This hook turns a dial error into a more specific one, for example a timeout into UdpBlocked.
         self.explain: Callable[[SidecarError], SidecarError] = lambda error: error
         self._own_id = own_id
@@ -79,6 +79,7 @@ class DialScheduler:
         self._rng = rng
         self._established = established
         self._announce = announce
+        self._unreachable = unreachable
         self._tasks: TaskGroup | None = None
         self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
         self._host_slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
@@ -112,12 +113,13 @@ class DialScheduler:
         *,
         by_relay: bool = True,
         only_relay: str | None = None,
+        is_urgent: bool = False,
     ) -> Dial:
         """Start dialling the peer in the background. The peer must have no dial in progress.
 
         On failure, the ``unreachable`` callback is called. With ``by_relay=False``, only known direct
         addresses are tried. Use this option to replace a relayed connection with a direct one. If
-        ``only_relay`` is set, only that relay URL is tried.
+        ``only_relay`` is set, only that relay URL is tried. An urgent dial is one that the host waits for.
         """
         assert self._tasks is not None  # noqa: S101 - callers must call open() first
         assert self.endpoint is not None  # noqa: S101
@@ -129,6 +131,7 @@ class DialScheduler:
             prefers_relays=prefers_relays,
             by_relay=by_relay,
             only_relay=only_relay,
+            is_urgent=is_urgent or peer.is_for_host,
         )
         before = peer.connections[-1:]
         self._tasks.start_soon(
@@ -140,7 +143,7 @@ class DialScheduler:
         """Handle an inbound connection from a peer that we may be dialling at the same time.
 
         Tasks that wait for our dial wake up. If the peer has the lower endpoint id, its connection wins the
-        tie-break (see ``topics.links``), and our dial is redundant.
+        tie-break (see ``PeerRecord.add``), and our dial is redundant.
         """
         if peer.dial is None:
             return
@@ -259,14 +262,14 @@ class DialScheduler:
             most_s=connect.backoff_max_ms / 1000,
         )
         self._announce(endpoint_id, PeerState.DISCONNECTED, failure.kind)
-        self.unreachable(endpoint_id, failure)
+        self._unreachable(endpoint_id, failure)
         drop_forgotten(self._records, endpoint_id, peer)
 
     async def _try_to_dial(
         self, endpoint_id: EndpointId, peer: PeerRecord, dial: Dial, is_here: Callable[[], bool]
     ) -> Connection | None:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
-        async with self._host_slots if peer.is_for_host else self._slots:
+        async with self._host_slots if dial.is_urgent else self._slots:
             if is_here():
                 return None
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)

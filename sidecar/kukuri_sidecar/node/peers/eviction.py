@@ -1,16 +1,17 @@
 """Chooses which peer to evict from a full connection pool.
 
-A peer is exempt if we dialled it, or if the application requested or pinned it.
+A peer is exempt if we dialled it and still need it, or if the application requested or pinned it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import anyio
 from msgspec import Struct
 
 from kukuri_sidecar.errors import LimitReached
+from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.records import PeerRecords
 from kukuri_sidecar.node.peers.reputation import Reputation
@@ -30,7 +31,7 @@ class EvictionCandidate(Struct, frozen=True):
     """A connected peer that is considered for eviction.
 
     ``is_chosen`` protects the peer from eviction. It is True if we dialled the peer, or if the application
-    pinned the peer or asked us to connect to it.
+    pinned the peer or asked us to connect to it. ``is_idle`` is True if we dialled it and hold no lease.
     """
 
     endpoint_id: EndpointId
@@ -39,12 +40,15 @@ class EvictionCandidate(Struct, frozen=True):
     since: float
     weight: int = 0  # Set by the application. Peers with a lower weight are evicted first.
     score: float = 0.0  # This is our own rating of the peer's behaviour.
+    is_idle: bool = False
 
 
 def choose_eviction(
     guests: Sequence[EvictionCandidate], max_peers: int, now: float, *, for_us: bool
 ) -> EndpointId | None:
     """Return the peer to evict, or None if all are protected.
+
+    The idle peer that we dialled first goes before all others.
 
     A peer is "chosen" if we dialled it or the application wants it connected. Chosen peers are never evicted.
     Other peers are protected while a topic uses them, and for ``GRACE_S`` after they connect.
@@ -55,6 +59,8 @@ def choose_eviction(
     The peer with the lowest ``weight + min(0, score)`` is evicted. Ties go to the fewest topics, then the
     lowest score, then the newest connection.
     """
+    if idle := [guest for guest in guests if guest.is_idle]:
+        return min(idle, key=lambda guest: guest.since).endpoint_id
     ours = sum(guest.is_chosen for guest in guests)
     is_our_place = for_us and ours < min(RESERVED_SLOTS, max_peers // RESERVED_SLOT_DIVISOR)
     leaving = [
@@ -73,10 +79,18 @@ def _worth(guest: EvictionCandidate) -> tuple[float, int, float, float]:
 class EvictionPolicy:
     """Keeps the pool within ``max_peers`` by disconnecting peers."""
 
-    def __init__(self, *, config: Config, records: PeerRecords, reputation: Reputation) -> None:
+    def __init__(
+        self,
+        *,
+        config: Config,
+        records: PeerRecords,
+        reputation: Reputation,
+        connections: Callable[[], Iterable[Connection]],
+    ) -> None:
         self.topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
         self._config = config
         self._records = records
+        self._connections = connections
         self._reputation = reputation
         self._crowded = anyio.Event()
 
@@ -96,7 +110,7 @@ class EvictionPolicy:
         surplus = max(0, len(connected) - config.max_peers)
         evictable = [peer for peer in connected if not self._reputation.opinions.of(peer).pinned]
         for endpoint_id in sorted(evictable, key=value)[:surplus]:
-            self._expel(endpoint_id)
+            self.expel(endpoint_id, "making room")
 
     def entered(self) -> None:
         """Wake the eviction task if a newly connected peer has filled the pool."""
@@ -113,6 +127,17 @@ class EvictionPolicy:
             raise LimitReached(
                 "as many peers as allowed are connected", limit="max_peers", max=most, retry_at_ms=None
             )
+        live = [one for one in self._connections() if not one.is_closed]
+        dials = sum(bool(peer.dial and not peer.connections) for peer in self._records.values())
+        if len(live) + dials > most and (spare := next(filter(self._is_dispensable, live), None)):
+            spare.close(0, "making room")
+
+    def _is_dispensable(self, connection: Connection) -> bool:
+        """Return whether the connection is idle, awaits admission or serves another ALPN without a lease."""
+        peer = self._records.get(connection.peer)
+        if peer and connection in peer.connections:
+            return self._candidate(connection.peer).is_idle
+        return not (peer and peer.is_leased(connection.alpn))
 
     async def run(self) -> None:
         """Keep room for new peers: while the pool is full, evict peers that no topic uses."""
@@ -126,25 +151,31 @@ class EvictionPolicy:
     def _displace(self, *, for_us: bool) -> bool:
         """Disconnect the least valuable evictable peer; return False if no peer may be evicted."""
         guests = [
-            self._candidate(endpoint_id) for endpoint_id, peer in self._records.items() if peer.connections
+            self._candidate(endpoint_id)
+            for endpoint_id, peer in self._records.items()
+            if peer.connections and not peer.connections[-1].is_closed
         ]
         leaving = choose_eviction(guests, self._config.max_peers, anyio.current_time(), for_us=for_us)
         if leaving:
-            self._expel(leaving)
+            self.expel(leaving, "making room")
         return leaving is not None
 
     def _candidate(self, endpoint_id: EndpointId) -> EvictionCandidate:
         peer, standing = self._records[endpoint_id], self._reputation.of(endpoint_id)
         came_by_itself = all(connection.inbound for connection in peer.connections)
+        is_named = peer.is_for_host or standing.opinion.pinned
         return EvictionCandidate(
             endpoint_id,
-            is_chosen=peer.is_for_host or standing.opinion.pinned or not came_by_itself,
+            is_chosen=is_named or not came_by_itself,
+            is_idle=peer.is_ours and not (is_named or peer.leases),
             topics=len(self.topics_of(endpoint_id)),
             since=peer.connections[0].established_at,
             weight=standing.opinion.weight,
             score=standing.score,
         )
 
-    def _expel(self, endpoint_id: EndpointId) -> None:
-        for connection in list(self._records[endpoint_id].connections):
-            connection.close(0, "making room")
+    def expel(self, endpoint_id: EndpointId, why: str) -> None:
+        """Close the peer's connections of all protocols."""
+        for connection in self._connections():
+            if connection.peer == endpoint_id:
+                connection.close(0, why)

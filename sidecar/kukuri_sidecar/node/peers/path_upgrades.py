@@ -123,7 +123,7 @@ class PathUpgrades:
         """Dial a peer directly if it reached us through a relay and does not take part in hole punching.
 
         We wait until the relayed connection is ``REPLACE_AFTER_S`` old. Otherwise the two connections would
-        count as simultaneous dials, and the relayed one could win the tie-break (``node.topics.links``).
+        count as simultaneous dials, and the relayed one could win the tie-break (``PeerRecord.add``).
         """
         is_stuck = connection.path == "relay" and not self._punches.is_mutual(connection)
         if self._config.relay.mode != "fallback" or not is_stuck or peer.dial or now < peer.look_at:

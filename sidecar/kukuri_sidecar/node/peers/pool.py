@@ -1,9 +1,9 @@
-"""Connection pool: one connection per peer, shared by all topics."""
+"""The connection pool, which owns all connections. See ``protocols`` for how to use them."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from copy import copy
 from math import inf
 
@@ -16,11 +16,11 @@ from kukuri_sidecar.errors import (
     InvalidPeer,
     Refused,
     SidecarError,
-    TransportError,
     UnknownPeer,
 )
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.clock import Instants
+from kukuri_sidecar.net.connection import NOBODY
 from kukuri_sidecar.net.quic import Connection, ConnectionLost, ConnectionUser
 from kukuri_sidecar.node.config.fields import Config
 from kukuri_sidecar.node.peers.address_book import AddressBook
@@ -32,8 +32,12 @@ from kukuri_sidecar.node.peers.eviction import EvictionPolicy
 from kukuri_sidecar.node.peers.hellos import Hellos
 from kukuri_sidecar.node.peers.hole_puncher import HolePuncher
 from kukuri_sidecar.node.peers.info import ConnectedPeer, PeerStatus, describe, rtt_ms
+from kukuri_sidecar.node.peers.leases import HOST, Leases
+from kukuri_sidecar.node.peers.link import CLOSE_GOODBYE
+from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.node.peers.opinions import Opinion, Opinions
 from kukuri_sidecar.node.peers.path_upgrades import PathUpgrades
+from kukuri_sidecar.node.peers.protocols import AlpnHandler
 from kukuri_sidecar.node.peers.records import MAX_RECORDS, PeerRecord, PeerRecords, drop_forgotten, record_of
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.peers.searches import Finder, PeerSearches
@@ -42,14 +46,18 @@ from kukuri_sidecar.node.providers.registry import ProviderRegistry
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service, Signal
 from kukuri_sidecar.node.states import PeerState
 from kukuri_sidecar.node.transport import Transport
-from kukuri_sidecar.wire.addr import PeerHint, SocketAddr
+from kukuri_sidecar.wire.addr import HostPort, PeerHint, SocketAddr
 from kukuri_sidecar.wire.capabilities import Capability
 from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-# We keep a peer's newest connection and at most this many older ones, which is enough for simultaneous dials.
+# Beside a peer's connection of one ALPN we keep at most this many spares, enough for simultaneous dials.
 MAX_SPARE_CONNECTIONS = 3
 HEALTHY_AFTER_S = 60.0  # A connection that lasts this long resets the peer's dial backoff.
+# If the host names other addresses of a connected peer, the connection has this long and three round trips
+# to answer a ping. Otherwise the peer has probably restarted.
+DOUBT_S = 1.0
+DOUBT_POLL_S = 0.01
 
 
 _log = logging.getLogger(__name__)
@@ -74,8 +82,17 @@ class PeerPool(Service):
         self.reputation.on_ban = self._banned
         # Fires when a ban starts or ends, or when the application changes a peer setting such as ``blocked``.
         self.on_opinion: Signal[[]] = Signal()
+        self.on_sidecar: Signal[EndpointId] = Signal()  # Fires when a peer first advertises capabilities.
+        self.links = Links(context, self._peers, transport.endpoint.carried, self._lost)
+        self.leases = Leases(self._peers, self.links, self.opinions, lambda: self._endpoint.connections)
+        self._handlers: dict[str, AlpnHandler] = {}
         self._rate_limit = DialRateLimit()
-        self._eviction = EvictionPolicy(config=config, records=self._peers, reputation=self.reputation)
+        self._eviction = EvictionPolicy(
+            config=config,
+            records=self._peers,
+            reputation=self.reputation,
+            connections=lambda: self._endpoint.connections,
+        )
         self.admission = PeerAdmission(config, lambda: self._eviction.taken)
         self._punches = HolePuncher(config, self._rate_limit, context.timer_queue)
         self.hellos = Hellos(context)
@@ -101,11 +118,10 @@ class PeerPool(Service):
             rng=rng,
             established=self._established,
             announce=self._announce,
+            unreachable=self._unreachable,
         )
         self._dial_back = DialBack(self._peers, self._dials, self._punches, context.timer_queue)
         self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
-        self._user_for: Callable[[Connection], ConnectionUser] = _nobody
-        self._topics_of: Callable[[EndpointId], tuple[TopicId, ...]] = lambda _: ()
         self._upgrades.endpoint = self._dials.endpoint = transport.endpoint
         self.admission.registry = providers
         transport.endpoint.on_announced = self._punches.announced
@@ -113,19 +129,14 @@ class PeerPool(Service):
         transport.connection_moved.connect(self.moved)
         transport.note_received.connect(self.noted)
 
-    def serve(
-        self,
-        user_for: Callable[[Connection], ConnectionUser],
-        unreachable: Callable[[EndpointId, SidecarError], None],
-        topics_of: Callable[[EndpointId], tuple[TopicId, ...]],
-    ) -> None:
-        """Set the pool's callbacks. Call this before ``run``.
+    def serve(self, alpn: str, handler: AlpnHandler) -> None:
+        """Accept connections with this ALPN, and give those of admitted peers to ``handler``."""
+        self._handlers[alpn] = handler
+        self._endpoint.accept_alpn(alpn)
 
-        ``user_for`` returns a new connection's event handler. ``unreachable`` is called when a dial fails.
-        ``topics_of`` returns the topics that use a peer.
-        """
-        self._user_for, self._dials.unreachable = user_for, unreachable
-        self._topics_of = self._eviction.topics_of = topics_of
+    def rank_by(self, topics_of: Callable[[EndpointId], tuple[TopicId, ...]]) -> None:
+        """Set the function that returns the topics in which a peer is our neighbour."""
+        self._eviction.topics_of = topics_of
 
     def dial_with(
         self,
@@ -160,6 +171,7 @@ class PeerPool(Service):
             self._upgrades,
             self._eviction,
             self.admission,
+            self.links,
         ):
             part.configure(config)
 
@@ -175,7 +187,7 @@ class PeerPool(Service):
             finally:  # Disable dialling, because connections that close at shutdown may trigger redials.
                 self._dials.close()
 
-    # --- methods called by the gossip topics service ---------------------------------------------------
+    # --- methods called by the protocols ---------------------------------------------------------------
 
     def connection(self, endpoint_id: EndpointId) -> Connection | None:
         """Return the connection to send on, None when the peer is not connected."""
@@ -186,7 +198,7 @@ class PeerPool(Service):
         """Dial the peer if necessary; return whether it is now connected or being dialled.
 
         Peers that are blocked, banned or in backoff are not dialled. The dial's outcome is always reported
-        asynchronously, through the callbacks registered with ``serve``.
+        asynchronously, to the stream handlers.
         """
         if self.reputation.refuses(endpoint_id):
             return False
@@ -199,30 +211,30 @@ class PeerPool(Service):
         self._dials.start(endpoint_id, peer)
         return True
 
-    @property
-    def dialled_for_topics(self) -> tuple[EndpointId, ...]:
-        """The peers that we have dialled or are dialling for gossip, rather than for the application."""
-        return tuple(
-            endpoint_id
-            for endpoint_id, peer in self._peers.items()
-            if not peer.is_for_host and (peer.dial or any(not c.inbound for c in peer.connections))
-        )
+    def let_go(self, *, but: Container[EndpointId]) -> None:
+        """Cancel the dials and close the connections that we began and that nobody needs."""
+        for endpoint_id, peer in list(self._peers.items()):
+            is_ours = peer.is_ours or peer.dial
+            if is_ours and not (peer.is_for_host or peer.is_leased() or endpoint_id in but):
+                self.give_up(endpoint_id)
+                self.leases.close_unused(endpoint_id)
 
     @property
     def kept(self) -> frozenset[EndpointId]:
         """Peers to dial again after a restart."""
         return frozenset(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_kept)
 
-    def keep(self, endpoint_ids: Iterable[EndpointId]) -> None:
-        """Dial the given peers now, and mark them to be redialled after a restart."""
+    def keep(self, endpoint_ids: Iterable[EndpointId], *, persist: bool) -> None:
+        """Dial the given peers as ``connect`` does, without waiting."""
         for endpoint_id in endpoint_ids:
-            record_of(self._peers, endpoint_id).is_kept = True
+            record_of(self._peers, endpoint_id).is_kept |= persist
+            self.leases.hold(endpoint_id, HOST)
             self.want(endpoint_id, for_host=True)
 
     @property
     def wanted_by_host(self) -> tuple[EndpointId, ...]:
         """Peers that the application has asked us to connect to."""
-        return tuple(endpoint_id for endpoint_id, peer in self._peers.items() if peer.is_for_host)
+        return tuple(one for one, peer in self._peers.items() if (GOSSIP_ALPN, HOST) in peer.leases)
 
     def give_up(self, endpoint_id: EndpointId) -> None:
         """Cancel a dial that is no longer needed."""
@@ -245,7 +257,9 @@ class PeerPool(Service):
         """Store the peer's advertised capabilities. They may come from a third party, unverified."""
         peer = self._peers.get(endpoint_id)
         if peer:  # Capabilities alone do not justify creating a record for an unknown peer.
-            peer.capabilities = capabilities
+            is_new, peer.capabilities = peer.capabilities is None, capabilities
+            if is_new:
+                self.on_sidecar(endpoint_id)
 
     def capabilities(self, endpoint_id: EndpointId) -> Capability:
         """Return what the peer has advertised, perhaps through a third party."""
@@ -284,7 +298,29 @@ class PeerPool(Service):
                 dial.add_relays(fresh_relays)
             if peer.connections:
                 self._upgrades.look(hint.endpoint_id, peer, at_once=True)
+        if peer and peer.connections and origin in ("ticket", "bootstrap"):
+            self._doubt(peer, hint.hosts)
         return bool(fresh or fresh_relays)
+
+    def is_in_doubt(self, endpoint_id: EndpointId) -> bool:
+        """Return whether the connection has been silent since the host named other addresses of the peer."""
+        peer = self._peers.get(endpoint_id)
+        return bool(peer and peer.connections and peer.connections[-1].heard_at < peer.doubted_at)
+
+    def _doubt(self, peer: PeerRecord, hosts: tuple[HostPort, ...]) -> None:
+        """Ping a connection that uses none of ``hosts``, and close it if the ping goes unanswered."""
+        connection = peer.connections[-1]
+        is_used = connection.address and HostPort(*connection.address) in hosts
+        if is_used or hosts in ((), peer.doubted_for):
+            return
+        peer.doubted_at, peer.doubted_for = anyio.current_time(), hosts
+        connection.hasten_ack()
+
+        def judge(_: float) -> None:
+            if connection.heard_at < peer.doubted_at:
+                connection.close(0, "superseded")
+
+        self.links.timer_queue.set(judge, peer.doubted_at + DOUBT_S + 3 * (connection.rtt_s or 0), judge)
 
     def network_changed(self, change: NetworkChange) -> None:
         """Recover from a network change: ping all peers, redial if a local IP is gone, and probe paths."""
@@ -298,38 +334,51 @@ class PeerPool(Service):
     # --- methods called on behalf of the application ---------------------------------------------------
 
     async def connect(self, hint: PeerHint, timeout_s: float, *, persist: bool = False) -> ConnectedPeer:
-        """Connect to the peer unless already connected. With ``persist``, also redial it after a restart.
+        """Connect to the peer and stay connected. With ``persist``, also redial it after a restart.
+
+        Raises the errors of ``dial``.
+        """
+        endpoint_id = hint.endpoint_id
+        self._require_dialable(endpoint_id)
+        self.learn(hint, "ticket")
+        peer = record_of(self._peers, endpoint_id)
+        peer.is_for_host = True
+        self.leases.hold(endpoint_id, HOST)
+        connection = await self.dial(endpoint_id, timeout_s)
+        peer.is_kept = peer.is_kept or persist
+        return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
+
+    async def dial(self, endpoint_id: EndpointId, timeout_s: float) -> Connection:
+        """Return the peer's gossip connection, dialling at once if there is none. Hold a lease to keep it.
 
         Concurrent callers share one dial, but each has its own timeout.
 
         Raises InvalidPeer for our own id, and Cancelled if ``disconnect`` interrupts the dial. Also raises
         PeerBlocked and the errors of ``QuicEndpoint.dial``.
         """
-        endpoint_id = hint.endpoint_id
+        self._require_dialable(endpoint_id)
+        with anyio.move_on_after(timeout_s):
+            while self.is_in_doubt(endpoint_id):  # noqa: ASYNC110 - any packet ends the doubt, without an event
+                await anyio.sleep(DOUBT_POLL_S)
+            peer = record_of(self._peers, endpoint_id)
+            if not peer.connections:
+                if peer.dial is None:
+                    peer.search_at = -inf  # An explicit request bypasses the backoff between address lookups.
+                dial = peer.dial or self._dials.start(endpoint_id, peer, is_urgent=True)
+                await dial.done.wait()
+                if not peer.connections and dial.is_given_up:
+                    raise Cancelled("disconnected meanwhile")
+            if not peer.connections:
+                # Raise a copy, so that the stored error does not keep a traceback and its frames alive.
+                raise copy(peer.last_error) or Refused("the connection was closed at once", reason="closed")
+            return peer.connections[-1]
+        tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
+        raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
+
+    def _require_dialable(self, endpoint_id: EndpointId) -> None:
         if endpoint_id == self.own_id:
             raise InvalidPeer("this is our own endpoint id", segment="endpoint_id", reason="own id")
         self.reputation.require_welcome(endpoint_id)
-        self.learn(hint, "ticket")
-        peer = record_of(self._peers, endpoint_id)
-        peer.is_for_host = True
-        if not peer.connections:
-            if peer.dial is None:
-                # An explicit connect request bypasses the backoff between address lookups.
-                peer.search_at = -inf
-            dial = peer.dial or self._dials.start(endpoint_id, peer)
-            with anyio.move_on_after(timeout_s) as waiting:
-                await dial.done.wait()
-            if not peer.connections:
-                if dial.is_given_up:
-                    raise Cancelled("disconnected meanwhile")
-                if waiting.cancelled_caught:
-                    tried = [*map(str, self.book.hosts(endpoint_id)), *self.book.relays(endpoint_id)]
-                    raise self._dials.explain(DialTimeout("no address answered in time", tried=tried))
-                # Raise a copy, so that the stored error does not keep a traceback and its frames alive.
-                raise copy(peer.last_error) or Refused("the connection was closed at once", reason="closed")
-        connection = peer.connections[-1]
-        peer.is_kept = peer.is_kept or persist
-        return ConnectedPeer(endpoint_id, connection.path, connection.address, rtt_ms(connection))
 
     async def meet(self, address: SocketAddr) -> EndpointId:
         """Return the authenticated id of the peer at ``address``, dialling the address if necessary.
@@ -380,9 +429,11 @@ class PeerPool(Service):
 
     def _expel(self, endpoint_id: EndpointId, why: str) -> None:
         self.give_up(endpoint_id)
-        peer = self._peers.get(endpoint_id)
-        for connection in list(peer.connections) if peer else ():
-            connection.close(0, why)
+        self._eviction.expel(endpoint_id, why)
+
+    def _unreachable(self, endpoint_id: EndpointId, error: SidecarError) -> None:
+        for handler in self.links.handlers.values():
+            handler.unreachable(endpoint_id, error)
 
     async def disconnect(self, endpoint_id: EndpointId, *, forget: bool) -> bool:
         """Close the peer's connections and cancel its dial; return whether it was connected.
@@ -392,18 +443,17 @@ class PeerPool(Service):
         peer = self._peers.get(endpoint_id)
         if not self.knows(endpoint_id):
             raise UnknownPeer("this endpoint id was never heard of")
-        self.give_up(endpoint_id)
+        was_connected = bool(peer and peer.connections)
+        self._expel(endpoint_id, "disconnected by the application")
         if peer:
             peer.is_for_host = peer.is_kept = False
-        connections = list(peer.connections) if peer else []
-        for connection in connections:
-            connection.close(0, "disconnected by the application")
+            self.leases.forget(endpoint_id, HOST)
         if forget:
             self.book.forget(endpoint_id)
             if peer:
                 peer.is_forgotten = True
                 drop_forgotten(self._peers, endpoint_id, peer)
-        return bool(connections)
+        return was_connected
 
     def list(self) -> Sequence[PeerStatus]:
         """Return the status of every known peer, whether or not it is connected."""
@@ -414,7 +464,7 @@ class PeerPool(Service):
                 self._peers.get(endpoint_id) or PeerRecord(),
                 self.reputation.of(endpoint_id),
                 origins=self.book.origins(endpoint_id),
-                topics=self._topics_of(endpoint_id),
+                topics=self._eviction.topics_of(endpoint_id),
                 instants=self._instants,
             )
             for endpoint_id in known
@@ -451,6 +501,7 @@ class PeerPool(Service):
             **self.reputation.fill(),
             **self.book.fill(),
             **self.hellos.fill(),
+            **self.links.fill(),
         }
 
     @property
@@ -470,17 +521,26 @@ class PeerPool(Service):
         return self.admission.receive(connection, self._enter)
 
     def _enter(self, connection: Connection) -> ConnectionUser:
-        return self._established(connection, "inbound")
+        if connection.alpn == GOSSIP_ALPN:
+            return self._established(connection, "inbound")
+        peer, alpn = connection.peer, connection.alpn
+        same = [one for one in self._endpoint.connections if one.peer == peer and one.alpn == alpn]
+        others = [one for one in same if one is not connection and not one.is_closed]
+        if len(others) > MAX_SPARE_CONNECTIONS or self.reputation.refuses(peer):
+            connection.close(0, "not wanted")
+            return NOBODY
+        self.leases.watch(peer, alpn)
+        return self._handlers[alpn](connection)
 
     def _established(self, connection: Connection, origin: str | None) -> ConnectionUser:
         endpoint_id = connection.peer
         if endpoint_id == self.own_id:
             connection.close(0, "our own address")
-            return _Ended()
+            return NOBODY
         # A dial by address reveals the peer's id only after the handshake, so check blocks and bans here.
         if self.reputation.refuses(endpoint_id):
             connection.close(0, "disconnected by the application")
-            return _Ended()
+            return NOBODY
         peer = record_of(self._peers, endpoint_id)
         address = connection.address
         if origin:
@@ -489,8 +549,8 @@ class PeerPool(Service):
             self.book.prove(endpoint_id, address, self._wall_ms())
         if connection.inbound:
             self._dials.came_to_us(endpoint_id, peer)
-        first = not peer.connections
-        peer.connections.append(connection)
+        before = self.links.get(endpoint_id)
+        peer.add(connection, self.own_id, is_last_finishing=bool(before and before.is_finishing))
         peer.last_error = None
         peer.searches = 0
         peer.search_at = peer.retry_at = -inf
@@ -500,25 +560,23 @@ class PeerPool(Service):
         self._upgrades.established(connection)
         self._dial_back.established(connection)
         self.hellos.established(connection)
-        if first:
+        if before is None:
             self.reputation.conduct.connected(endpoint_id, anyio.current_time())
             peer.connected_ms = self._wall_ms()
             peer.path = connection.path
             self._announce(endpoint_id, PeerState.CONNECTED, None, connection)
             self._eviction.entered()
+            self.leases.watch(endpoint_id, GOSSIP_ALPN)
         else:
             self._report_path(endpoint_id, peer)
-        return self._user_for(connection)
+        return self.links.add(connection)
 
-    def lost(self, connection: Connection, reason: ConnectionLost) -> None:
-        """Remove a closed connection from the pool. Call this exactly once per connection."""
+    def _lost(self, connection: Connection, reason: ConnectionLost) -> None:
         self._punches.end(connection)
         self._dial_back.lost(connection)
         self.hellos.lost(connection)
-        peer = self._peers.get(connection.peer)
-        if peer is None or connection not in peer.connections:
-            return
-        peer.connections.remove(connection)
+        peer = self._peers[connection.peer]
+        peer.remove(connection)
         if peer.connections:
             self._report_path(connection.peer, peer)
             return
@@ -528,6 +586,9 @@ class PeerPool(Service):
         peer.connected_ms = peer.path = None
         self._announce(connection.peer, PeerState.DISCONNECTED, reason.kind)
         drop_forgotten(self._peers, connection.peer, peer)
+        # The peer no longer needs the connection that it dialled, but our host does.
+        if not peer.is_ours and reason.reason == CLOSE_GOODBYE and (GOSSIP_ALPN, HOST) in peer.leases:
+            self.want(connection.peer)
 
     def moved(self, connection: Connection) -> None:
         """Record that a connection has migrated to another path."""
@@ -562,21 +623,3 @@ class PeerPool(Service):
         path = connection.path if connection else None
         rtt = rtt_ms(connection) if connection else None
         self._emit(PeerStateEvent(endpoint_id.hex(), state.value, path, rtt, reason))
-
-
-class _Ended:
-    """A no-op event handler for rejected connections (to ourselves, or to a blocked or banned peer)."""
-
-    def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None: ...
-
-    def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None: ...
-
-    def stream_stopped(self, connection: Connection, stream_id: int, code: int) -> None: ...
-
-    def progressed(self, connection: Connection) -> None: ...
-
-    def closed(self, connection: Connection, reason: ConnectionLost) -> None: ...
-
-
-def _nobody(_: Connection) -> ConnectionUser:
-    raise TransportError("no service uses connections yet")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from math import inf
 from typing import TypeAlias
 
@@ -10,7 +11,9 @@ from msgspec import Struct, field
 from kukuri_sidecar.errors import SidecarError
 from kukuri_sidecar.net.quic import Connection
 from kukuri_sidecar.node.peers.dial import Dial
+from kukuri_sidecar.wire.addr import HostPort
 from kukuri_sidecar.wire.capabilities import Capability
+from kukuri_sidecar.wire.gossip_messages import ALPN as GOSSIP_ALPN
 from kukuri_sidecar.wire.ids import EndpointId
 
 # Two connections to one peer count as simultaneous dials if they are established at most this far apart. The
@@ -22,8 +25,14 @@ MAX_RECORDS = 1024  # Once the pool has this many peer records, each new record 
 class PeerRecord(Struct):
     """One peer's connections, running dial and backoff timers. The pool's components share this record."""
 
-    # Connections are ordered oldest first, and we send on the newest.
+    # The gossip connections. We send on the last one; the others, oldest first, are spares that we only read.
     connections: list[Connection] = field(default_factory=list)
+    is_ours: bool = False  # True if we dialled the first of them.
+    leases: dict[tuple[str, Hashable], None] = field(default_factory=dict)  # The keys are (ALPN, holder).
+    lingers: bool = False  # True for a while after a lease on the gossip connection has ended.
+    # When the host last named addresses other than the connection's, and which ones.
+    doubted_at: float = -inf
+    doubted_for: tuple[HostPort, ...] = ()
     dial: Dial | None = None  # This is None unless a dial is in progress.
     failures: int = 0
     retry_at: float = -inf  # The dial backoff ends at this monotonic time.
@@ -42,6 +51,34 @@ class PeerRecord(Struct):
     is_forgotten: bool = False  # If True, this record is deleted once the peer has no connection or dial.
     # None if the peer has announced no capabilities, in which case we treat it as a plain iroh node.
     capabilities: Capability | None = None
+
+    def is_leased(self, alpn: str = GOSSIP_ALPN) -> bool:
+        """Return whether anybody holds a lease on the peer's connections of this ALPN."""
+        return any(leased == alpn for leased, _ in self.leases)
+
+    def add(self, new: Connection, own_id: EndpointId, *, is_last_finishing: bool) -> None:
+        """Add a connection, and choose the one to send on.
+
+        A new connection usually means that the peer has lost the old one, so the newest wins. Of simultaneous
+        dials the one of the lower endpoint id wins, so that both sides choose the same.
+        """
+        if not self.connections:
+            self.is_ours = not new.inbound
+            self.connections.append(new)
+            return
+        old = self.connections[-1]
+        is_tie = not (
+            old.is_closed or is_last_finishing or new.inbound == old.inbound or supersedes(new, old)
+        )
+        loses = is_tie and new.inbound != (new.peer < own_id)
+        self.connections.insert(len(self.connections) - loses, new)
+
+    def remove(self, connection: Connection) -> None:
+        """Remove a closed connection. If we sent on it, the newest open spare takes its place."""
+        was_written = connection is self.connections[-1]
+        self.connections.remove(connection)
+        if was_written:
+            self.connections.sort(key=lambda one: not one.is_closed)
 
 
 PeerRecords: TypeAlias = dict[EndpointId, PeerRecord]

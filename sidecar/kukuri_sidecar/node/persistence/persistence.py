@@ -40,9 +40,8 @@ class Restorer(Service):
         state, peers = self._state, self._peers
         resume_bans(state.bans, peers.reputation, self._wall_ms)
         peers.on_opinion()
-        peers.keep(state.kept)
-        for endpoint_id in state.wanted:
-            peers.want(endpoint_id, for_host=True)
+        peers.keep(state.kept, persist=True)
+        peers.keep(state.wanted, persist=False)
         for topic in state.topics:
             await self._topics.restore(topic, remember=topic.topic_id not in state.transient_topics)
         task_status.started()

@@ -1,4 +1,4 @@
-"""Gossip topics: joining, publishing, delivery, and the QUIC connections that carry the messages.
+"""Gossip topics: joining, publishing, and delivery.
 
 The main modules are:
 
@@ -7,7 +7,5 @@ The main modules are:
 - ``publisher.py`` sends the application's messages, and ``receipts.py`` reports their fate.
 - ``deliveries.py`` passes received messages to the application; ``proto.delivery`` orders and repairs them.
 - ``swarm.py`` drives the gossip state machine.
-- ``gossip_link.py`` sends and receives frames on one connection.
-- ``link_watch.py`` closes unresponsive connections.
-- ``held_payloads.py`` queues payloads while bandwidth is short, so that control frames can overtake them.
+- ``link_watch.py`` reconnects to neighbours that have stopped sending.
 """

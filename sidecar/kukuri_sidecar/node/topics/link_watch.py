@@ -1,7 +1,4 @@
-"""Closes connections that look alive although the peer has stopped sending or reading.
-
-If the peer has stopped sending, we then reconnect and send it a new gossip Join.
-"""
+"""Reconnects to a neighbour whose connection looks alive although it has stopped sending."""
 
 from __future__ import annotations
 
@@ -10,19 +7,15 @@ from typing import Protocol
 
 import anyio
 
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
-from kukuri_sidecar.node.topics.links import Links
+from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 
-MUTE_TIMEOUT_S = 2.0  # A peer that has ended all its streams gets this long to open a new stream.
 SILENCE_S = 10.0  # A neighbour that has been silent for this long is sent a probe.
 # A neighbour must answer our probe within this time. SILENCE_S + ANSWER_S matches our QUIC timeout of 15 s.
 ANSWER_S = 5.0
 # After closing a broken connection, we wait this long before sending the peer a new gossip Join. The peer
 # must see the close first.
 AGAIN_S = 0.5
-SLOW_TIMEOUT_S = 30.0  # We disconnect a slow peer after the send backlog has been full for this long.
 
 
 class Neighborhood(Protocol):
@@ -30,6 +23,9 @@ class Neighborhood(Protocol):
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
+
+    def has_greeted(self, peer: EndpointId) -> bool:
+        """Return whether the peer has sent its capabilities, which Rust iroh never does."""
 
     def send_probe(self, peer: EndpointId, topic_id: TopicId) -> None:
         """Send a neighbour a liveness probe: a gossip message that every implementation answers."""
@@ -39,36 +35,12 @@ class Neighborhood(Protocol):
 
 
 class LinkWatch:
-    """Runs the timers that detect when a gossip peer stops sending or reads too slowly."""
+    """Runs the timers that detect when a gossip peer stops sending."""
 
-    def __init__(self, links: Links, timer_queue: TimerQueue, swarm: Neighborhood) -> None:
+    def __init__(self, links: Links, swarm: Neighborhood) -> None:
         self._links = links
-        self._timer_queue = timer_queue
+        self._timer_queue = links.timer_queue
         self._swarm = swarm
-
-    def quiet(self, link: GossipLink) -> None:
-        """Close the connection after ``MUTE_TIMEOUT_S`` if the peer no longer uses it.
-
-        Normally, a connection is unused if the peer has no open stream on it. But Rust iroh leaves its
-        streams open when it moves to a newer connection. So we close a replaced connection once data stops
-        arriving.
-        """
-
-        def judge(now: float) -> None:
-            is_outdated = self._links.is_outdated(link)
-            if is_outdated and now < link.heard_at + MUTE_TIMEOUT_S:
-                self.quiet(link)  # The old connection is still receiving data, so check again later.
-                return
-            if link.has_incoming and not is_outdated:
-                return
-            if self._links.is_spare(link):
-                link.connection.close(0, "superseded")
-            # The peer has stopped sending here. Unless it has another connection to us, assume that its send
-            # loop has died, and reconnect.
-            elif not self._links.spares(link.peer):
-                self._start_over(link.peer, "send half lost")
-
-        self._timer_queue.set(("quiet", link), anyio.current_time() + MUTE_TIMEOUT_S, judge)
 
     def probe_when_silent(self, peer: EndpointId, since: float) -> None:
         """Probe a neighbour that stays silent after ``since``, and reconnect if it does not answer.
@@ -81,7 +53,7 @@ class LinkWatch:
         """
 
         def ask(now: float) -> None:
-            if any(link.has_heard_hello for link in self._links.of(peer)):
+            if not self._links.get(peer) or self._swarm.has_greeted(peer):
                 return
             heard = self._heard_at(peer)
             if now < heard + SILENCE_S:
@@ -96,32 +68,15 @@ class LinkWatch:
             if self._heard_at(peer) > heard:
                 self.probe_when_silent(peer, now)
             else:
-                self._start_over(peer, "no sign of life")
+                self.start_over(peer, "no sign of life")
 
         self._timer_queue.set(("silence", peer), since + SILENCE_S, ask)
 
-    def slow(self, link: GossipLink, since: float) -> None:
-        """Close the link if its send backlog stays full until ``since + SLOW_TIMEOUT_S``."""
-
-        def judge(now: float) -> None:
-            if link.slow_since is None:
-                return
-            if now >= link.slow_since + SLOW_TIMEOUT_S:
-                link.connection.close(0, "too slow")
-            else:
-                self.slow(link, link.slow_since)
-
-        self._timer_queue.set(("slow", link), since + SLOW_TIMEOUT_S, judge)
-
-    def closed(self, link: GossipLink) -> None:
-        """Cancel the timers of a closed link. Call this after the link has been removed from ``_links``."""
-        self._timer_queue.cancel(("quiet", link))
-        self._timer_queue.cancel(("slow", link))
-        if not self._links.of(link.peer):
-            self._timer_queue.cancel(("silence", link.peer))
-
-    def _start_over(self, peer: EndpointId, why: str) -> None:
+    def start_over(self, peer: EndpointId, why: str) -> None:
+        """If the peer is our neighbour, close its connections and then send it a new Join."""
         topics = self._swarm.topics_with(peer)
+        if not topics:
+            return
         for link in self._links.of(peer):
             link.connection.close(0, why)
         at = anyio.current_time() + AGAIN_S

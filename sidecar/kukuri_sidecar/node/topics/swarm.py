@@ -1,4 +1,4 @@
-"""Does the I/O for the gossip state machine: receives and sends frames, and opens and closes connections.
+"""Does the I/O for the gossip state machine: receives and sends frames, and leases connections.
 
 Payload formats and join policy are left to the ``SwarmOwner``, which is notified of neighbour changes and
 received messages.
@@ -9,36 +9,25 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from math import inf
+from weakref import WeakKeyDictionary
 
 import anyio
-from msgspec import Struct
+from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError, SidecarError
 from kukuri_sidecar.net.movable_timer import SLACK_S
-from kukuri_sidecar.net.quic import Connection, ConnectionLost
+from kukuri_sidecar.net.quic import ConnectionLost
 from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.held_payloads import HeldPayload
+from kukuri_sidecar.node.peers.link import MAX_BACKLOG_BYTES, Frame, Link
 from kukuri_sidecar.node.peers.pool import PeerPool
+from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.peers.reputation import Reputation
-from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
-from kukuri_sidecar.node.topics.direct_stream import DIRECT_STREAM, DirectListener
-from kukuri_sidecar.node.topics.gossip_link import (
-    CLOSE_GOODBYE,
-    MAX_BACKLOG_BYTES,
-    MAX_EARLY_FRAMES,
-    FloodCounter,
-    GossipLink,
-    Traffic,
-)
-from kukuri_sidecar.node.topics.held_payloads import HeldCounters, HeldPayload
-from kukuri_sidecar.node.topics.history_streams import HISTORY_FRAME_BYTES, HISTORY_STREAM, HistoryStreams
+from kukuri_sidecar.node.service import Signal
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
-from kukuri_sidecar.node.topics.links import Links
-from kukuri_sidecar.node.topics.receipts import Receipt
-from kukuri_sidecar.node.topics.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
-from kukuri_sidecar.node.topics.send_turns import SendTurns
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
-from kukuri_sidecar.node.topics.waiting_frames import Frame, WaitingFrames
+from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
+from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import (
     ClosePeer,
     Delivered,
@@ -72,6 +61,8 @@ from kukuri_sidecar.wire.gossip_messages import (
     Gossip,
     GossipMessage,
     IHave,
+    Join,
+    Neighbor,
     PeerWithData,
     Shuffle,
     ShuffleReply,
@@ -85,8 +76,9 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.peer_data import decode_peer_data
 
-# Before closing, we wait this long for our ended streams to be acknowledged, as iroh-gossip does.
-FINISH_TIMEOUT_S = 5.0
+# A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
+# bans a peer that stays above 1,100 frames.
+RELEASED_PUSH_PER_S = 200.0
 # A peer is flooding if its rate exceeds ``messages_per_s_per_peer`` by this factor. Keep the factor below
 # 1.25, because throttling holds every peer to 1.25 times the limit.
 FLOOD = 1.1
@@ -104,60 +96,57 @@ class SwarmCounters(Struct):
     frames_out: int = 0
     undecodable: int = 0  # Counts the frames and peer address records that could not be decoded.
     invalid_ids: int = 0  # Counts the invalid endpoint ids (Ed25519 keys) in received HyParView messages.
-    slowed: int = 0  # Counts how often we delayed a peer's flow control credit.
     oversize: int = 0  # Counts the outgoing messages dropped for exceeding the frame size limit.
     undelivered: int = 0  # Counts frames dropped because the peer was unreachable or too slow.
 
 
-class Swarm:
+class _LinkState(Struct):
+    """What gossip knows about the peer on one connection."""
+
+    has_said_hello: bool = False  # True once we have sent our capabilities.
+    has_heard_hello: bool = False  # True once the peer has sent its capabilities; Rust iroh never does.
+    speaks: bool = False  # True if the peer understands the messages of ``wire.delivery``.
+    signed_rate: TokenBucket = field(
+        default_factory=lambda: TokenBucket(RELEASED_PUSH_PER_S, RELEASED_PUSH_PER_S)
+    )
+    # The frames that the peer has sent while over its rate limit, and when we began to count them.
+    flood_frames: int = 0
+    flood_since: float = -inf
+
+
+class Swarm(StreamHandler):
     """Runs the gossip state machine over QUIC. Events are queued, so the machine is never re-entered."""
 
-    def __init__(
-        self,
-        core: GossipCore,
-        peers: PeerPool,
-        timer_queue: TimerQueue,
-        owner: SwarmOwner,
-        config: Config,
-        bandwidth: Bandwidth,
-    ) -> None:
+    def __init__(self, core: GossipCore, peers: PeerPool, owner: SwarmOwner, config: Config) -> None:
         self.counters = SwarmCounters()
-        self.traffic = Traffic()
+        # Fires with the capabilities that a peer advertises on a topic's stream.
+        self.on_hello: Signal[EndpointId, TopicId, Capability] = Signal()
         self._core = core
         self._peers = peers
-        self._timer_queue = timer_queue
+        self._links = peers.links
+        self._timer_queue = peers.links.timer_queue
         self._owner = owner
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
         self.announces = config.gossip.announce_capabilities
-        self._bandwidth = bandwidth
-        self._turns = SendTurns(bandwidth, timer_queue)
-        self._links = Links(peers.own_id)
-        self.link_of = self._links.get
-        self.direct: DirectListener | None = None
-        self.history = HistoryStreams(
-            self._links, bandwidth, lambda peer: self.announces and peers.is_sidecar(peer)
-        )
-        self._watch = LinkWatch(self._links, timer_queue, self)
-        self._dirty: dict[GossipLink, None] = {}
+        self._watch = LinkWatch(self._links, self)
+        # The keys are weak because a link's last frames may be read after it has closed.
+        self._states: WeakKeyDictionary[Link, _LinkState] = WeakKeyDictionary()
+        self._copy_takers: set[EndpointId] = set()  # These peers accept small payloads in place of IHaves.
+        self._dirty: dict[Link, None] = {}
         self._waiting = WaitingFrames()
         self._inbox: deque[GossipInput] = deque()
         self._is_pumping = False
         self._armed = inf
-        self._progress = anyio.Event()  # This is set when a peer acknowledges data or a link closes.
+        peers.links.serve(None, self)
 
     # --- methods called by the topic service -----------------------------------------------------------
 
     def configure(self, config: Config) -> None:
-        """Apply a changed configuration, also to live connections."""
+        """Apply a changed configuration."""
         self._default_max_bytes = config.gossip.max_message_bytes
         self._limits = config.limits
         self.announces = config.gossip.announce_capabilities
-        self._bandwidth.configure(config.bandwidth)
-        self._turns.take(anyio.current_time())
-        for peer in self._links.peers:
-            for link in self._links.of(peer):
-                link.intake.limit(config.limits.messages_per_s_per_peer, config.limits.bytes_per_s_per_peer)
         self.handle(SetActiveView(config.gossip.active_view))
 
     def handle(self, event: GossipInput) -> None:
@@ -177,10 +166,10 @@ class Swarm:
 
     def tell(self, peer: EndpointId, topic_id: TopicId, message: DeliveryMessage) -> None:
         """Send a connected peer a message about delivery, unless our extensions are turned off."""
-        link, limit = self._links.get(peer), self._max_message_bytes(topic_id)
+        link, limit = self._links.get(peer), self.max_frame_bytes(topic_id)
         if link and self.announces:
             for body in encode_delivery(message, limit):
-                self._queue(link, Frame(topic_id, frame(body, limit), is_payload=False, is_last=False))
+                self._queue(link, Frame(topic_id, frame(body, limit)))
             self._flush(anyio.current_time())
 
     def speaks(self, peer: EndpointId) -> bool:
@@ -188,12 +177,19 @@ class Swarm:
         link = self._links.get(peer)
         if link is None or not self.announces:
             return False
-        return link.speaks if link.has_heard_hello else Capability.DELIVERY in self._peers.capabilities(peer)
+        state = self._states[link]
+        return (
+            state.speaks if state.has_heard_hello else Capability.DELIVERY in self._peers.capabilities(peer)
+        )
 
     def is_released(self, peer: EndpointId) -> bool:
         """Return whether the peer is a sidecar from before the delivery contract."""
         link = self._links.get(peer)
-        return link is not None and link.has_heard_hello and not link.speaks
+        return link is not None and self._states[link].has_heard_hello and not self._states[link].speaks
+
+    def has_greeted(self, peer: EndpointId) -> bool:
+        """Return whether the peer has sent its capabilities, which Rust iroh never does."""
+        return any(self._states[link].has_heard_hello for link in self._links.of(peer))
 
     def may_answer(self, peer: EndpointId, *, overtakes: bool, is_overdue: bool) -> bool:
         """Return whether the connection has room for requested messages.
@@ -203,8 +199,8 @@ class Swarm:
         link = self._links.get(peer)
         if link is None or link.connection.backlog() > MAX_BACKLOG_BYTES:
             return False
-        is_free = (overtakes or not link.held.size) and not self._bandwidth.up_wait_s(anyio.current_time())
-        return is_free or is_overdue
+        is_capped = self._links.bandwidth.up_wait_s(anyio.current_time())
+        return is_overdue or ((overtakes or not link.held.size) and not is_capped)
 
     def neighbors(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
         """Return our neighbours in a topic."""
@@ -219,34 +215,17 @@ class Swarm:
         if until < inf:
             self._timer_queue.set("ban", until, lambda _: self.apply_reputation(reputation))
 
-    @property
-    def held_counters(self) -> HeldCounters:
-        """Counters of payloads that were delayed or dropped for lack of bandwidth."""
-        return self._bandwidth.counters
-
     def totals(self) -> TopicCounters:
         """Return the counters of all topics, including those we left."""
         return self._core.totals()
 
     def fill(self) -> dict[str, tuple[int, int]]:
-        """Return the highest usage of each per-peer limit, as limit name -> (used, maximum)."""
-        backlogs = [link.connection.backlog() + link.held.size for link in self._links.written]
-        early = [link.early_frames for link in self._links.written]
-        return {
-            **self._waiting.fill(),
-            "peer_backlog_bytes": (max(backlogs, default=0), MAX_BACKLOG_BYTES),
-            "early_frames": (max(early, default=0), MAX_EARLY_FRAMES),
-            **self._core.fill(),
-        }
+        """Return the highest usage of each limit, as limit name -> (used, maximum)."""
+        return self._waiting.fill() | self._core.fill()
 
     def tree_links(self) -> tuple[int, int]:
         """Return the numbers of Plumtree (eager, lazy) neighbours, summed over all topics."""
         return self._core.links()
-
-    @property
-    def linked_peers(self) -> tuple[EndpointId, ...]:
-        """Peers with a usable connection."""
-        return self._links.peers
 
     def passive_view(self, topic_id: TopicId) -> tuple[EndpointId, ...]:
         """Return the topic's HyParView passive view: known members that are not our neighbours."""
@@ -257,62 +236,45 @@ class Swarm:
         """Return whether we saw this message id recently. If so, other peers would drop it as a repeat."""
         return self._core.is_duplicate(topic_id, message_id, now)
 
-    def needs(self, peer: EndpointId) -> bool:
-        """Return whether some topic needs the connection to the peer."""
-        return self._core.needs(peer)
-
-    def let_go(self, peer: EndpointId) -> None:
-        """Cancel any dial to the peer, and close its connection once all sent data is acknowledged."""
-        self._peers.give_up(peer)
-        self._let_go(peer, anyio.current_time())
-
     def takes_copies(self, peer: EndpointId) -> bool:
         """Return whether small payloads may be sent to the peer in place of IHave announcements."""
-        link = self._links.get(peer)
-        if link is None or not self.announces:
-            return False
-        return link.takes_copies or any(spare.takes_copies for spare in self._links.spares(peer))
+        return self.announces and peer in self._copy_takers
 
     def is_behind(self, peer: EndpointId) -> bool:
         """Return whether the peer cannot keep up with the payloads that we send."""
         link = self._links.get(peer)
         return link is not None and link.is_behind
 
-    @property
-    def backlog_bytes(self) -> int:
-        """The total of queued and unacknowledged bytes over all peers."""
-        return sum(link.connection.backlog() + link.held.size for link in self._links.written)
-
-    async def wait_acknowledged(self) -> None:
-        """Wait until all connected peers have acknowledged all our data. There is no timeout."""
-        while self.backlog_bytes:
-            self._progress = anyio.Event()
-            await self._progress.wait()
-
     # --- callbacks for connection events and received frames -------------------------------------------
 
-    def user_for(self, connection: Connection) -> GossipLink:
-        """Create and return the gossip link for a new connection."""
-        now = anyio.current_time()
-        intake = ReceiveRateLimit(self._limits.messages_per_s_per_peer, self._limits.bytes_per_s_per_peer)
-        link = GossipLink(connection, self, self._max_message_bytes, intake, self._bandwidth)
-        spare = self._links.add(link)
-        if spare:
-            spare.flush(now)
-            spare.finish()
-            self._watch.quiet(spare)
-        for item in self._waiting.take(connection.peer):
-            # Send the frames that we queued while we had no connection to the peer.
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the topic's frame size limit."""
+        return self._owner.max_message_bytes(header) or self._default_max_bytes
+
+    def linked(self, link: Link) -> None:
+        """Send the frames that waited for the connection."""
+        now, peer = anyio.current_time(), link.peer
+        self._states[link] = _LinkState()
+        for item in self._waiting.take(peer):
             self._queue(link, item)
-        for topic_id in self.topics_with(link.peer):  # A neighbour that has restarted needs our capabilities.
-            self._say_hello(topic_id, link.peer)
+        for topic_id in self.topics_with(peer):  # A neighbour that has restarted needs our capabilities.
+            self._say_hello(topic_id, peer)
         self._flush(now)
-        self._watch.probe_when_silent(link.peer, now)
-        self._owner.linked(connection.peer)
-        self._owner.restart_history(connection.peer)
-        if self.direct:
-            self.direct.link_changed(link)
-        return link
+        self._watch.probe_when_silent(peer, now)
+        self._owner.linked(peer)
+
+    def unlinked(self, link: Link, reason: ConnectionLost, *, was_written: bool) -> None:
+        """Tell gossip that the peer has disconnected, even if it has another link: frames may be lost."""
+        self.counters.undelivered += link.dropped + len(link.held)
+        self._dirty.pop(link, None)
+        if not self._links.get(link.peer):
+            self._copy_takers.discard(link.peer)
+        if was_written:
+            self.handle(self._disconnected(link.peer))
+
+    def mute(self, link: Link) -> None:
+        """Reconnect to a neighbour whose send loop has died, as an oversize message does to iroh-gossip."""
+        self._watch.start_over(link.peer, "send half lost")
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Handle a failed dial: drop the frames queued for the peer, and tell gossip that it is gone.
@@ -320,21 +282,18 @@ class Swarm:
         We differ from iroh-gossip here, which keeps the frames and then never dials the peer again.
         """
         self.counters.undelivered += len(self._waiting.take(peer))
-        self.handle(PeerDisconnected(peer))
+        self.handle(self._disconnected(peer))
         self._owner.unreachable(peer, error)
 
-    def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
+    def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None:
         """Decode the frames that a link received and feed them to the gossip state machine."""
-        if self._owner.max_message_bytes(topic_id) is None:
-            if topic_id == HISTORY_STREAM:
-                self.history.receive(link.peer, bodies)
-            elif self.direct and topic_id == DIRECT_STREAM:
-                self.direct.received(link, bodies)
+        if self._owner.max_message_bytes(header) is None:
             # Like iroh-gossip, ignore frames of topics that we have not joined, but keep the stream open in
             # case we join later.
             return
         self.counters.frames_in += len(bodies)
-        offers_history, forwarded, signed_before = False, 0, self._owner.signed_messages()
+        peer, forwarded, signed_before = link.peer, 0, self._owner.signed_messages()
+        is_neighborly = False
         for body in bodies:
             try:
                 message = self._without_invalid_ids(decode(body))
@@ -343,87 +302,57 @@ class Swarm:
                 # An error at offset 0 is not penalized: it means an unknown message type, perhaps from a
                 # newer version.
                 if exc.offset:
-                    self._peers.reputation.report(link.peer, Fault.MALFORMED)
+                    self._peers.reputation.report(peer, Fault.MALFORMED)
                 continue
             if message is None:
                 continue
             if isinstance(message, Gossip):
                 forwarded += bool(message.round)
-            elif isinstance(message, Disconnect):
-                link.note_goodbye()
+            elif isinstance(message, Shuffle | ForwardJoin):
+                is_neighborly = True
             elif isinstance(message, IHave) and not message.items:
                 if body.startswith(PREFIX):
-                    self._hear_delivery(link.peer, topic_id, body)
+                    self._hear_delivery(peer, header, body)
                 else:
-                    offers_history |= Capability.HISTORY in self._hear_hello(link, body)
+                    self._hear_hello(link, header, body)
                 continue
-            self._inbox.append(Received(link.peer, topic_id, message))
+            self._inbox.append(Received(peer, header, message))
         self.pump()
         if link.is_too_fast:
             excused = max(forwarded, self._owner.signed_messages() - signed_before)
             self._penalize_flood(link, max(0, len(bodies) - excused))
-        # Handle the peer's offer of message history last. We accept offers only from neighbours, and a Join
-        # in these frames may have just made the peer a neighbour.
-        if offers_history and self.history.listener and self.announces:
-            self.history.listener.offered(link.peer, topic_id)
+        if is_neighborly:  # If the peer wrongly counts us as a neighbour, a closed connection tells it so.
+            self._peers.leases.close_unused(peer)
 
-    def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
+    def skipped(self, link: Link, header: TopicId, frames: Sequence[SkippedFrame]) -> None:
         """Report oversize frames. Do not penalize the peer, whose size limit may be higher than ours."""
-        if self.direct and topic_id == DIRECT_STREAM:
-            self.direct.received(link, frames)
-            return
         for size, message_id in frames:
-            self._owner.too_large(topic_id, link.peer, size, message_id)
+            self._owner.too_large(header, link.peer, size, message_id)
             if message_id is not None:
-                self._inbox.append(PayloadSkipped(link.peer, topic_id, message_id))
+                self._inbox.append(PayloadSkipped(link.peer, header, message_id))
         self.pump()
 
-    def _penalize_flood(self, link: GossipLink, frames: int) -> None:
+    def _penalize_flood(self, link: Link, frames: int) -> None:
         """Penalize the peer about once a second while it floods us.
 
         Forwarded payloads and valid signed ones do not count: their sender is only slowed down.
         """
-        now, flood_counter = anyio.current_time(), link.flood_counter
-        if now >= flood_counter.since + 2 * FLOOD_CHECK_S:  # The last burst is over, so start a new count.
-            flood_counter = link.flood_counter = FloodCounter(now)
-        flood_counter.frames += frames
-        if now >= flood_counter.since + FLOOD_CHECK_S:
-            link.flood_counter = FloodCounter(now)
-            if flood_counter.frames > FLOOD * self._limits.messages_per_s_per_peer * (
-                now - flood_counter.since
-            ):
+        now, state = anyio.current_time(), self._states[link]
+        if now >= state.flood_since + 2 * FLOOD_CHECK_S:  # The last burst is over, so start a new count.
+            state.flood_frames, state.flood_since = 0, now
+        state.flood_frames += frames
+        if now >= state.flood_since + FLOOD_CHECK_S:
+            per_s = state.flood_frames / (now - state.flood_since)
+            state.flood_frames, state.flood_since = 0, now
+            if per_s > FLOOD * self._limits.messages_per_s_per_peer:
                 self._peers.reputation.report(link.peer, Fault.FLOOD)
 
-    def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Throttle the peer: set a timer, and grant no more flow control credit until it fires."""
-        self.counters.slowed += 1
-        self._timer_queue.set(
-            ("credit", link), anyio.current_time() + min(wait_s, CREDIT_INTERVAL_S), link.return_credit
-        )
-
-    def read_later(self, link: GossipLink) -> None:
-        """Go on with the link's buffered frames in the next event loop iteration."""
-        self._timer_queue.set(("read", link), anyio.current_time(), link.read)
-
-    def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
+    def withheld(self, link: Link, payloads: Sequence[HeldPayload]) -> None:
         """Send IHaves for payloads that we lacked the bandwidth to forward, so the peer can request them."""
         for payload in payloads:
             if payload.passed_on is not None:
                 self._inbox.append(Withheld(link.peer, payload.topic_id, *payload.passed_on))
         self.pump()
-
-    def await_turn(self, link: GossipLink) -> None:
-        """Queue the link until the upload rate limit lets it send. Queued links take turns."""
-        self._turns.wait(link)
-
-    def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Start an idle timeout, because the peer has ended its last stream on the link.
-
-        We skip the timeout if the peer sent a Disconnect (``is_polite``), because we then expect silence. But
-        a redundant (spare) link to the peer always needs the timeout, or the link would stay open.
-        """
-        if not is_polite or self._links.is_spare(link):
-            self._watch.quiet(link)
 
     def topics_with(self, peer: EndpointId) -> list[TopicId]:
         """Return the topics in which the peer is our neighbour."""
@@ -439,31 +368,6 @@ class Swarm:
         for topic_id in topics:
             if self._owner.max_message_bytes(topic_id) is not None:
                 self.handle(JoinTopic(topic_id, (peer,)))
-
-    def link_progressed(self, link: GossipLink) -> None:
-        """Close the connection if we have ended our streams and the peer has acknowledged all data."""
-        self._progress.set()
-        if link.is_finishing and not self._links.is_spare(link) and not link.connection.backlog():
-            link.connection.close(0, CLOSE_GOODBYE)
-
-    def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
-        """Remove a closed link. If we were sending on it, tell gossip that the peer has disconnected.
-
-        We do so even if the peer has another link, because our last frames may have been lost.
-        """
-        self._progress.set()
-        self._peers.lost(link.connection, reason)
-        self.counters.undelivered += link.dropped + len(link.held)
-        self._dirty.pop(link, None)
-        self._turns.leave(link)
-        self._timer_queue.cancel(("finish", link))
-        self._timer_queue.cancel(("credit", link))
-        was_written = self._links.remove(link)
-        self._watch.closed(link)
-        if was_written:
-            self.handle(PeerDisconnected(link.peer))
-        if self.direct:
-            self.direct.link_changed(link, reason)
 
     # --- running the gossip state machine and applying its output --------------------------------------
 
@@ -505,6 +409,7 @@ class Swarm:
             case Delivered():
                 self._peers.reputation.conduct.brought(effect.delivered_from, now)
             case NeighborUp(topic_id, peer):
+                self._peers.leases.hold(peer, self)
                 self._say_hello(topic_id, peer)
                 self._owner.neighbor_up(topic_id, peer)
             case NeighborDown(topic_id, peer, reason):
@@ -514,8 +419,8 @@ class Swarm:
                     link.flush(now)
                     link.finish_topic(topic_id)
             case ClosePeer(peer):
-                if not self._peers.opinions.of(peer).pinned:
-                    self._let_go(peer, now)
+                self.counters.undelivered += len(self._waiting.take(peer))
+                self._peers.leases.release(peer, self, lingers=False)
             case PeerDataLearned(peer, data):
                 self._learn(peer, data)
             case PromisesBroken(peer, count):
@@ -523,45 +428,39 @@ class Swarm:
 
     def _send(self, effect: Send) -> None:
         message: GossipMessage = effect.message
-        limit = self._owner.max_message_bytes(effect.topic_id) or self._default_max_bytes
-        try:
-            data = frame(encode(message), limit)  # The frame is encoded once and shared by all receivers.
+        try:  # The frame is encoded once and shared by all receivers.
+            data = frame(encode(message), self.max_frame_bytes(effect.topic_id))
         except DecodeError:
             self.counters.oversize += 1
             return
-        is_payload, is_last = isinstance(message, Gossip), isinstance(message, Disconnect)
-        receipts: tuple[Receipt, ...] = ()
-        passed_on = None
         if isinstance(message, Gossip):
             receipts = tuple(self._owner.receipts(effect.topic_id, message.id))
-            if message.round:
-                passed_on = (message.id, message.round)
-        item = Frame(effect.topic_id, data, is_payload, is_last, passed_on, receipts)
+            passed_on = (message.id, message.round) if message.round else None
+            item = Frame(effect.topic_id, data, is_payload=True, passed_on=passed_on, receipts=receipts)
+        else:
+            item = Frame(effect.topic_id, data, is_last=isinstance(message, Disconnect))
+        if isinstance(message, Join | Neighbor | Shuffle | ShuffleReply):
+            for peer in filter(self._core.needs, effect.to):
+                self._peers.leases.hold(peer, self)
+        is_own_signed = (
+            isinstance(message, Gossip) and not message.round and message.content.startswith(MAGIC)
+        )
         self.counters.frames_out += len(effect.to)
         for peer in effect.to:
             link = self._links.get(peer)
             if link is None:
                 self._wait_for(peer, item)
-            elif link.speaks or not link.has_heard_hello or self._may_push(link, message):
+            elif not is_own_signed or self._may_push(self._states[link]):
                 self._queue(link, item)
 
-    def _may_push(self, link: GossipLink, message: GossipMessage) -> bool:
+    def _may_push(self, state: _LinkState) -> bool:
         """Limit the rate of our own signed messages to a released sidecar."""
-        if not isinstance(message, Gossip) or message.round or not message.content.startswith(MAGIC):
-            return True
-        is_allowed = link.signed_rate.take(anyio.current_time())
+        is_allowed = state.speaks or not state.has_heard_hello or state.signed_rate.take(anyio.current_time())
         self.counters.undelivered += not is_allowed
         return is_allowed
 
-    def _queue(self, link: GossipLink, item: Frame) -> None:
-        link.queue(
-            item.topic_id,
-            item.data,
-            is_payload=item.is_payload,
-            passed_on=item.passed_on,
-            is_last=item.is_last,
-            receipts=item.receipts,
-        )
+    def _queue(self, link: Link, item: Frame) -> None:
+        link.queue(item)
         self._dirty[link] = None
 
     def _wait_for(self, peer: EndpointId, item: Frame) -> None:
@@ -572,7 +471,7 @@ class Swarm:
         """
         # ``is_last`` marks a Disconnect frame. We do not dial a peer just to disconnect from it.
         if item.is_last or not self._peers.want(peer):
-            self._inbox.append(PeerDisconnected(peer))
+            self._inbox.append(self._disconnected(peer))
             self.counters.undelivered += 1
             return
         if not self._waiting.add(peer, item):
@@ -584,30 +483,11 @@ class Swarm:
         dirty, self._dirty = self._dirty, {}
         for link in dirty:
             link.flush(now)
-            if link.slow_since is not None:
-                self._watch.slow(link, link.slow_since)
 
-    def _let_go(self, peer: EndpointId, now: float) -> None:
-        self.counters.undelivered += len(self._waiting.take(peer))
-        link = self._links.get(peer)
-        if link is None:
-            return
-        for spare in self._links.spares(peer):
-            spare.connection.close(0, CLOSE_GOODBYE)
-        link.flush(now)
-        self._dirty.pop(link, None)
-        link.finish()
-        if self.direct:
-            self.direct.link_changed(link)
-        if not link.connection.backlog():
-            link.connection.close(0, CLOSE_GOODBYE)
-            return
-
-        def close(_: float) -> None:
-            if link.is_finishing:
-                link.connection.close(0, CLOSE_GOODBYE)
-
-        self._timer_queue.set(("finish", link), now + FINISH_TIMEOUT_S, close)
+    def _disconnected(self, peer: EndpointId) -> PeerDisconnected:
+        """End our lease, and return the event that makes gossip forget the peer."""
+        self._peers.leases.forget(peer, self)
+        return PeerDisconnected(peer)
 
     def _learn(self, peer: EndpointId, data: bytes) -> None:
         try:
@@ -623,10 +503,10 @@ class Swarm:
     def _say_hello(self, topic_id: TopicId, peer: EndpointId) -> None:
         """Send our capabilities to a new neighbour, in a message that plain iroh nodes ignore."""
         link = self._links.get(peer)
-        if self.announces and link and not link.has_said_hello:
-            link.has_said_hello = True
-            hello = frame(control_body(OURS), self._max_message_bytes(topic_id))
-            self._queue(link, Frame(topic_id, hello, is_payload=False, is_last=False))
+        if self.announces and link and not self._states[link].has_said_hello:
+            self._states[link].has_said_hello = True
+            hello = frame(control_body(OURS), self.max_frame_bytes(topic_id))
+            self._queue(link, Frame(topic_id, hello))
 
     def _hear_delivery(self, peer: EndpointId, topic_id: TopicId, body: bytes) -> None:
         self.pump()  # The frames before this one may make the peer a neighbour, or be what it asks about.
@@ -637,23 +517,23 @@ class Swarm:
             self.counters.undecodable += 1
             self._peers.reputation.report(peer, Fault.MALFORMED)
 
-    def _hear_hello(self, link: GossipLink, body: bytes) -> Capability:
-        """Store and return the peer's capabilities, which arrive as the trailer of an empty IHave message."""
+    def _hear_hello(self, link: Link, topic_id: TopicId, body: bytes) -> None:
+        """Store the peer's capabilities, which arrive as the trailer of an empty IHave message."""
         capabilities = self._recognise(link.peer, decode_with_trailer(body)[1])
         if capabilities is None:
-            return Capability(0)
-        link.has_heard_hello = True
-        link.speaks = Capability.DELIVERY in capabilities
-        link.takes_copies = Capability.COPIES in capabilities
-        if link.takes_copies:
+            return
+        state = self._states[link]
+        state.has_heard_hello, state.speaks = True, Capability.DELIVERY in capabilities
+        if Capability.COPIES in capabilities and not link.connection.is_closed:
+            self._copy_takers.add(link.peer)
             link.connection.acknowledge_late()
-        return capabilities
+        if self.announces:
+            self.pump()  # The frames before this one may make the peer a neighbour.
+            self.on_hello(link.peer, topic_id, capabilities)
 
     def _recognise(self, peer: EndpointId, trailer: bytes) -> Capability | None:
         capabilities = decode_capabilities(trailer)
         if capabilities is not None:
-            if self.history.listener and not self._peers.is_sidecar(peer):
-                self._owner.restart_history(peer)
             self._peers.recognise(peer, capabilities)
         return capabilities
 
@@ -677,10 +557,3 @@ class Swarm:
         valid = tuple(node for node in looked_at if is_valid_endpoint_id(node.endpoint_id))
         self.counters.invalid_ids += len(looked_at) - len(valid)
         return valid
-
-    def _max_message_bytes(self, topic_id: TopicId) -> int:
-        if self.history.listener and topic_id == HISTORY_STREAM:
-            return HISTORY_FRAME_BYTES
-        if self.direct and topic_id == DIRECT_STREAM:
-            return self.direct.max_frame_bytes()
-        return self._owner.max_message_bytes(topic_id) or self._default_max_bytes

@@ -33,9 +33,6 @@ class SwarmOwner(Protocol):
     def linked(self, peer: EndpointId) -> None:
         """Called when a new connection to the peer is established."""
 
-    def restart_history(self, peer: EndpointId) -> None:
-        """Sync past messages with the peer again, after it reconnects or first sends its capabilities."""
-
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Called when a dial to the peer has failed."""
 

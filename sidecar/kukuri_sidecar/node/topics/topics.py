@@ -24,7 +24,6 @@ from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
 from kukuri_sidecar.node.topics.deliveries import Deliveries
 from kukuri_sidecar.node.topics.delivery_driver import Surroundings
 from kukuri_sidecar.node.topics.envelopes import Mode, Series
@@ -98,14 +97,9 @@ class Topics(Service):
         context: NodeContext,
         peers: PeerPool,
         own_data: Callable[[], bytes],
-        carried: Callable[[], tuple[int, int]],
         rendezvous: Rendezvous | None = None,
     ) -> None:
-        """Create the service.
-
-        ``own_data`` returns our encoded addresses. ``carried`` returns the node's traffic totals as (bytes
-        sent, bytes received).
-        """
+        """``own_data`` returns our encoded addresses."""
         own_id, config, timer_queue = peers.own_id, context.config, context.timer_queue
         emit, rng, wall_ms = context.emit, context.rng, context.wall_ms
         self._own_data = own_data
@@ -124,9 +118,7 @@ class Topics(Service):
         self._recorders: dict[TopicId, Recorder] = {}
         self.counters = TopicTotals()
         core = GossipCore(own_id, rng, content_hash, gossip_config(config), self._accept, self._takes_copies)
-        self.swarm = swarm = Swarm(
-            core, peers, timer_queue, self, config, Bandwidth(config.bandwidth, carried)
-        )
+        self.swarm = swarm = Swarm(core, peers, self, config)
         self._receipts = Receipts(timer_queue, emit, peers.hellos, swarm)
         self._around = Surroundings(context, swarm, peers.hellos, self.counters, Log(), RecentVerdicts())
         self._deliveries = deliveries = Deliveries(self._around, self._receipts)
@@ -137,7 +129,7 @@ class Topics(Service):
         )
         self._publisher = Publisher(context, swarm, deliveries, self._receipts, self.counters, self._instants)
         self._turns = Turns(self._publisher, timer_queue)
-        peers.serve(self.swarm.user_for, self.swarm.unreachable, self.topics_of)
+        peers.rank_by(self.topics_of)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
         self.is_flushed = False
@@ -155,8 +147,8 @@ class Topics(Service):
         for topic in list(self._topics.values()):
             self._leave(topic, keeps_history=True)
         with anyio.CancelScope(deadline=deadline - CLOSE_GRACE_S):
-            await self.swarm.wait_acknowledged()
-        self.is_flushed = self.swarm.backlog_bytes == 0
+            await self._peers.links.wait_acknowledged()
+        self.is_flushed = self._peers.links.backlog_bytes == 0
 
     # --- methods called on behalf of the application and by other services -----------------------------
 
@@ -187,7 +179,7 @@ class Topics(Service):
         topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in request.bootstrap)
         self._extend(topic, request.bootstrap + (self._bootstrap if created else ()), now)
         if created:
-            topic.join.add(self.swarm.linked_peers, now)  # connected peers may be in this topic as well
+            topic.join.add(self._peers.links.peers, now)  # connected peers may be in this topic as well
         self._supervise(topic, now)
         if created or request.rendezvous:
             topic.plan = request.rendezvous
@@ -431,12 +423,6 @@ class Topics(Service):
             elif not topic.join.neighbors and topic.join.add([peer], now):
                 self._book_attempt(topic)
 
-    def restart_history(self, peer: EndpointId) -> None:
-        """Restart the sync of stored messages with the peer, in every topic where it is our neighbour."""
-        for topic_id, recorder in self._recorders.items():
-            if self.knows(topic_id, peer):
-                recorder.neighbor_up(peer)
-
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record a failed dial in the topics that are trying to join through this peer."""
         now = anyio.current_time()
@@ -541,10 +527,7 @@ class Topics(Service):
         topic.queue.fail_all(keeps_history=keeps_history)
         topic.join.neighbors.clear()
         self._emit(TopicStateEvent(topic.topic_id.hex(), state.value, 0, None, None))
-        candidates = {peer for other in self._topics.values() for peer in other.join.candidates}
-        for peer in self._peers.dialled_for_topics:
-            if peer not in candidates and not self.swarm.needs(peer):
-                self.swarm.let_go(peer)
+        self._peers.let_go(but={peer for other in self._topics.values() for peer in other.join.candidates})
 
     def _search(self, topic: JoinedTopic) -> None:
         """Start searching for the topic's members, or restart the search if its configuration changed."""
@@ -607,7 +590,7 @@ class Topics(Service):
             is_paused=topic.topic_id in self._paused,
             paths={connection.path for connection in connections},
             bootstrap=topic.bootstrap | dict.fromkeys(hint.endpoint_id for hint in self._bootstrap),
-            connected={self._own_id, *self.swarm.linked_peers},
+            connected={self._own_id, *self._peers.links.peers},
             instants=self._instants,
             now=now,
         )

@@ -4,25 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec import Struct
-
-from kukuri_sidecar.node.topics.receipts import Receipt
-from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+from kukuri_sidecar.node.peers.link import Frame
+from kukuri_sidecar.wire.ids import EndpointId
 
 # Limit on frames queued for one peer while it is being dialled; iroh-gossip also queues 64 per connection.
 MAX_WAITING_FRAMES = 64
 MAX_WAITING_BYTES = 512 * 1024  # Limit on bytes queued for one peer while it is being dialled.
-
-
-class Frame(Struct, frozen=True):
-    """An encoded gossip message. One instance is shared by all peers that the message is sent to."""
-
-    topic_id: TopicId
-    data: bytes
-    is_payload: bool
-    is_last: bool
-    passed_on: tuple[MessageId, int] | None = None
-    receipts: tuple[Receipt, ...] = ()
 
 
 class WaitingFrames:

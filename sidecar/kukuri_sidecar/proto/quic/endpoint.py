@@ -150,6 +150,11 @@ class EndpointCore:
         for connection in self.connections:
             connection.follow_limits()
 
+    def accept_alpn(self, alpn: str) -> None:
+        """Accept inbound connections with this protocol too."""
+        self._alpns.append(alpn)
+        self.configure(self._limits)
+
     def dial(
         self, peer: EndpointId | None, alpn: str, candidates: Sequence[Address], now: float, deadline: float
     ) -> ConnectionCore:

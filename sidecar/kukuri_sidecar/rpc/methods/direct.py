@@ -71,8 +71,7 @@ async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
             raise invalid(path, "use printable ASCII without spaces")
     peer, timeout_s = read_endpoint_id(params.endpoint_id), params.timeout_ms / MS_PER_S
     node = call.server.node
-    if node.peers.connection(peer) is None:
-        # ``params.endpoint_id`` may be a whole ticket. Store the ticket's addresses for the coming dial.
+    if node.peers.connection(peer) is None or params.endpoint_id != peer.hex():  # It may be a whole ticket.
         node.peers.learn(read_peer(params.endpoint_id), "ticket")
     message = node.direct.messenger.send(peer, params.payload_b64, timeout_s, params.message_id, params.after)
     try:

@@ -271,8 +271,8 @@ async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResu
     """Connect to a peer, or return the existing connection.
 
     If you pass only an endpoint id, the node looks up the address. The node connects to topic members
-    automatically, so use this method only when you need a specific peer. That peer is never disconnected to
-    make room for others.
+    automatically, so use this method only when you need a specific peer. The connection stays until
+    `peer.disconnect`, and is never closed to make room for others.
     """
     hint = read_peer(params.peer)
     peer = await call.server.node.peers.connect(hint, params.timeout_ms / MS_PER_S, persist=params.persist)

@@ -58,6 +58,9 @@ pub enum Command {
         timeout_ms: u64,
         #[serde(default)]
         hold_ms: u64,
+        /// Write this text on a bidirectional stream, and report the answer as `heard`.
+        #[serde(default)]
+        say: Option<String>,
     },
     /// Dial without gossip and wait for a direct path; reports the times until connected and until direct, if ever.
     Reach {

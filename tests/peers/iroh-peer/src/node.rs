@@ -280,6 +280,7 @@ impl Node {
                 alpn,
                 timeout_ms,
                 hold_ms,
+                say,
             } => {
                 self.probe(
                     id.clone(),
@@ -287,6 +288,7 @@ impl Node {
                     alpn,
                     Duration::from_millis(timeout_ms),
                     Duration::from_millis(hold_ms),
+                    say,
                 );
                 Ok(None)
             }
@@ -322,7 +324,15 @@ impl Node {
         Ok(json!({"created": true}))
     }
 
-    fn probe(&self, id: Value, peer: EndpointAddr, alpn: String, limit: Duration, hold: Duration) {
+    fn probe(
+        &self,
+        id: Value,
+        peer: EndpointAddr,
+        alpn: String,
+        limit: Duration,
+        hold: Duration,
+        say: Option<String>,
+    ) {
         let endpoint = self.router.endpoint().clone();
         let output = self.output.clone();
         tokio::spawn(async move {
@@ -332,6 +342,20 @@ impl Node {
                 // The alternate form names the causes: the TLS alert or the close reason is the last of them.
                 Ok(Err(error)) => output.error(&id, "connect_probe", format!("{error:#}")),
                 Ok(Ok(connection)) => {
+                    let exchange = async {
+                        let Some(text) = say else { return Ok(None) };
+                        let (mut send, mut receive) = connection.open_bi().await?;
+                        send.write_all(text.as_bytes()).await?;
+                        send.finish()?;
+                        let answer = receive.read_to_end(1 << 20).await?;
+                        anyhow::Ok(Some(String::from_utf8(answer)?))
+                    };
+                    let heard = match exchange.await {
+                        Ok(heard) => heard,
+                        Err(error) => {
+                            return output.error(&id, "connect_probe", format!("{error:#}"));
+                        }
+                    };
                     output.ok(
                         &id,
                         "connect_probe",
@@ -339,6 +363,7 @@ impl Node {
                             "peer": connection.remote_id().to_string(),
                             "alpn": String::from_utf8_lossy(connection.alpn()),
                             "elapsed_us": started.elapsed().as_micros() as u64,
+                            "heard": heard,
                         }),
                     );
                     tokio::time::sleep(hold).await;

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kukuri_sidecar.node.topics.held_payloads import (
+from kukuri_sidecar.node.peers.held_payloads import (
     LATE_S,
     MAX_PASSING_WAIT_S,
     HeldCounters,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import anyio
 
+from kukuri_sidecar.node.peers.bandwidth import Bandwidth
+from kukuri_sidecar.node.peers.link import Link
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
 
 # We wait at least this long for upload bandwidth, so that we can then send several packets instead of one.
 LEAST_TURN_S = 0.01
@@ -18,9 +18,9 @@ class SendTurns:
     def __init__(self, bandwidth: Bandwidth, timer_queue: TimerQueue) -> None:
         self._bandwidth = bandwidth
         self._timer_queue = timer_queue
-        self._links: dict[GossipLink, None] = {}
+        self._links: dict[Link, None] = {}
 
-    def wait(self, link: GossipLink) -> None:
+    def wait(self, link: Link) -> None:
         """Add ``link`` to the queue of links that wait for upload bandwidth."""
         if not self._links:
             now = anyio.current_time()
@@ -28,7 +28,7 @@ class SendTurns:
             self._timer_queue.set("turns", now + wait_s, self.take)
         self._links[link] = None
 
-    def leave(self, link: GossipLink) -> None:
+    def leave(self, link: Link) -> None:
         """Remove a closed link."""
         self._links.pop(link, None)
 

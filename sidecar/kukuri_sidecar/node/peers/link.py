@@ -1,12 +1,13 @@
-"""One QUIC connection used for gossip, with one unidirectional stream per topic and direction.
+"""One gossip connection, with one unidirectional stream per header and direction.
 
-This module splits streams into frames and limits the queues. The module ``swarm`` interprets the frames.
+A stream's header is a topic id or the name of another protocol. This module splits streams into frames and
+limits the queues; the stream's handler interprets the frames.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from math import inf
 from typing import NamedTuple, Protocol
 
@@ -15,13 +16,13 @@ from msgspec import Struct, field
 
 from kukuri_sidecar.errors import DecodeError, LimitReached
 from kukuri_sidecar.net.quic import Connection, ConnectionLost
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
-from kukuri_sidecar.node.topics.held_payloads import HeldPayload, HeldPayloads
-from kukuri_sidecar.node.topics.receipts import Receipt
-from kukuri_sidecar.node.topics.receive_rate_limit import ReceiveRateLimit
-from kukuri_sidecar.proto.buckets import TokenBucket
+from kukuri_sidecar.node.peers.bandwidth import Bandwidth
+from kukuri_sidecar.node.peers.held_payloads import HeldPayload, HeldPayloads, Receipt
+from kukuri_sidecar.node.peers.receive_rate_limit import CREDIT_INTERVAL_S, ReceiveRateLimit
+from kukuri_sidecar.node.timer_queue import TimerQueue
 from kukuri_sidecar.proto.send_window import SendWindow
 from kukuri_sidecar.wire.gossip_messages import (
+    LENGTH_BYTES,
     MIN_MAX_MESSAGE_BYTES,
     FrameReader,
     SkippedFrame,
@@ -34,9 +35,6 @@ MAX_BACKLOG_BYTES = 512 * 1024
 # We buffer up to this many frames from a throttled peer. The peer keeps sending until its flow control credit
 # runs out, and the buffer must hold those frames.
 MAX_EARLY_FRAMES = 16_384
-# A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
-# bans a peer that stays above 1,100 frames.
-RELEASED_PUSH_PER_S = 200.0
 # A burst of received frames is handled in portions, and yields to the event loop after ``TURN_S``.
 PORTION_FRAMES = 32
 PORTION_BYTES = 16 * 1024
@@ -51,54 +49,59 @@ class Traffic(Struct):
 
     bytes_in: int = 0
     bytes_out: int = 0
+    slowed: int = 0  # Counts how often we delayed a peer's flow control credit.
+
+
+class Frame(Struct, frozen=True):
+    """An encoded frame, which can be queued on several links.
+
+    ``is_last`` ends the stream. ``passed_on`` is (message id, hop count) of a forwarded payload.
+    """
+
+    topic_id: TopicId
+    data: bytes
+    is_payload: bool = False
+    is_last: bool = False
+    passed_on: tuple[MessageId, int] | None = None
+    receipts: Sequence[Receipt] = ()
+
+
+class FrameHandler(Protocol):
+    """The part of ``protocols.StreamHandler`` that a link calls."""
+
+    def max_frame_bytes(self, header: TopicId) -> int: ...  # noqa: D102
+
+    def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None: ...  # noqa: D102
+
+    def skipped(self, link: Link, header: TopicId, frames: Sequence[SkippedFrame]) -> None: ...  # noqa: D102
+
+    def withheld(self, link: Link, payloads: Sequence[HeldPayload]) -> None: ...  # noqa: D102
 
 
 class LinkOwner(Protocol):
-    """The callbacks through which a gossip connection reports received frames and changes of state."""
+    """What all links share, and the callbacks through which they report changes of state."""
 
     traffic: Traffic
+    bandwidth: Bandwidth
+    timer_queue: TimerQueue
 
-    def frames(self, link: GossipLink, topic_id: TopicId, bodies: list[bytes]) -> None:
-        """Called with the encoded gossip messages that the peer sent for one topic, in arrival order."""
+    def handler(self, header: TopicId | None) -> FrameHandler:
+        """Return the protocol of the streams that begin with ``header``."""
 
-    def skipped(self, link: GossipLink, topic_id: TopicId, frames: Sequence[SkippedFrame]) -> None:
-        """Handle frames that were discarded because they exceed the topic's size limit."""
-
-    def hold_credit(self, link: GossipLink, wait_s: float) -> None:
-        """Throttle the peer: wait ``wait_s`` before granting it more flow control credit."""
-
-    def read_later(self, link: GossipLink) -> None:
-        """Call ``link.read`` in the next event loop iteration."""
-
-    def withheld(self, link: GossipLink, payloads: Sequence[HeldPayload]) -> None:
-        """Called with the payloads that we could not forward because we lacked bandwidth."""
-
-    def await_turn(self, link: GossipLink) -> None:
+    def await_turn(self, link: Link) -> None:
         """Schedule ``link.release`` to run when the upload rate limit allows the link to send."""
 
-    def link_quiet(self, link: GossipLink, *, is_polite: bool) -> None:
-        """Called when the peer has ended its last stream.
+    def link_quiet(self, link: Link) -> None:
+        """Called when the peer has ended its last stream."""
 
-        ``is_polite`` is True if the peer sent a Disconnect first. If it did not, its send loop may have died.
-        For example, an oversize message kills the send loop of iroh-gossip.
-        """
+    def link_slow(self, link: Link) -> None:
+        """Called when the link's send backlog has become full."""
 
-    def link_progressed(self, link: GossipLink) -> None:
+    def link_progressed(self, link: Link) -> None:
         """Called when the peer acknowledges stream data, so the link's send backlog may have shrunk."""
 
-    def link_closed(self, link: GossipLink, reason: ConnectionLost) -> None:
+    def link_closed(self, link: Link, reason: ConnectionLost) -> None:
         """Called exactly once, when the link's QUIC connection has closed."""
-
-
-class FloodCounter(Struct):
-    """Counts the frames that a peer sent while over its rate limit, to detect flooding.
-
-    ``since`` is the start time of the count. Forwarded messages do not count, because the peer is not their
-    author.
-    """
-
-    since: float = -inf
-    frames: int = 0
 
 
 class _Outgoing(Struct):
@@ -125,17 +128,10 @@ class _Portion(NamedTuple):
     end: bool = False
 
 
-class GossipLink:
-    """Sends and receives gossip frames on one QUIC connection. Runs on the event loop and never blocks."""
+class Link:
+    """Sends and receives frames on one QUIC connection. Runs on the event loop and never blocks."""
 
-    def __init__(
-        self,
-        connection: Connection,
-        owner: LinkOwner,
-        max_message_bytes: Callable[[TopicId], int],
-        intake: ReceiveRateLimit,
-        bandwidth: Bandwidth,
-    ) -> None:
+    def __init__(self, connection: Connection, owner: LinkOwner, intake: ReceiveRateLimit) -> None:
         self.connection = connection
         self.peer: EndpointId = connection.peer
         # True once we have ended our streams. We close the connection when all our data is acknowledged.
@@ -148,25 +144,16 @@ class GossipLink:
         self.early_frames = 0
         # True if the peer closed the connection while received frames were still buffered.
         self._has_left = False
-        self.flood_counter = FloodCounter()
         self.dropped = 0
-        self.has_said_hello = False  # True once we have sent our capabilities on this connection.
-        self.has_heard_hello = False  # True once the peer has sent its capabilities; Rust iroh never does.
-        self.takes_copies = False  # True if the peer accepts small payloads in place of IHaves.
-        self.speaks = False  # True if the peer understands the messages of ``wire.delivery``.
-        self.signed_rate = TokenBucket(RELEASED_PUSH_PER_S, RELEASED_PUSH_PER_S)
         self._owner = owner
-        self._max_message_bytes = max_message_bytes
         self.intake = intake
-        self.held = HeldPayloads(bandwidth.counters)
-        self._bandwidth = bandwidth
+        self.held = HeldPayloads(owner.bandwidth.counters)
+        self._bandwidth = owner.bandwidth
         self._window = SendWindow()
         # The (stream id, end offset) of the write whose acknowledgement delay is being measured. The send
         # window adapts to that delay.
         self._watched: tuple[int, int] | None = None
         self._readers: dict[int, FrameReader] = {}
-        # Ids of the streams on which the peer sent a Disconnect.
-        self._goodbyes: set[int] = set()
         self._outgoing: dict[TopicId, _Outgoing] = {}
         self._batches: dict[TopicId, _FrameBatch] = {}
         # Sent messages that await a QUIC ACK, as (stream id, end offset of the write, receipt to update).
@@ -179,31 +166,19 @@ class GossipLink:
         self._room_bytes = MAX_BACKLOG_BYTES  # Bytes that may still be queued before payloads are dropped.
         # Bytes left in the send window; ``inf`` means no limit. While the value is negative, payloads wait.
         self._window_bytes: float = inf
-        self._reading: int | None = None
 
     # --- queueing and sending frames -------------------------------------------------------------------
 
-    def queue(
-        self,
-        topic_id: TopicId,
-        frame: bytes,
-        *,
-        is_payload: bool,
-        passed_on: tuple[MessageId, int] | None,
-        is_last: bool,
-        receipts: Sequence[Receipt],
-    ) -> None:
+    def queue(self, item: Frame) -> None:
         """Queue one frame for the next ``flush``.
-
-        ``passed_on`` is (message id, hop count) of a forwarded payload. ``is_last`` ends the stream after
-        this frame. ``receipts`` are notified when the peer acknowledges the frame.
 
         When bandwidth is short, control frames go first, then payloads that we published, then forwarded
         payloads. When the backlog is full, a new payload may be dropped.
         """
+        topic_id, frame, passed_on, receipts = item.topic_id, item.data, item.passed_on, item.receipts
         if not self._batches:
             self._measure_backlog()
-        if is_payload:
+        if item.is_payload:
             is_full = self._room_bytes < 0 and (passed_on or not self.held.make_room(len(frame)))
             if self.slow_since is not None or is_full:
                 self.dropped += 1
@@ -214,9 +189,20 @@ class GossipLink:
                 if self._bandwidth.is_up_capped:
                     self._owner.await_turn(self)
                 return
-        elif is_last:
+        elif item.is_last:
             self._put_held(topic_id)
-        self._put(topic_id, frame, receipts, is_last=is_last)
+        self._put(topic_id, frame, receipts, is_last=item.is_last)
+
+    def write(self, header: TopicId, body: bytes, *, is_payload: bool = False) -> bool:
+        """Send one frame at once; return False if the connection is closed or its send queue is full."""
+        if self.connection.is_closed:
+            return False
+        now = anyio.current_time()
+        self.flush(now)  # Only this frame must be able to increase ``dropped`` below.
+        dropped = self.dropped
+        self.queue(Frame(header, len(body).to_bytes(LENGTH_BYTES) + body, is_payload))
+        self.flush(now)
+        return self.dropped == dropped
 
     def release(self, now: float, most: float = inf) -> int:
         """Send up to ``most`` payloads that were waiting for bandwidth; return the number sent."""
@@ -237,7 +223,7 @@ class GossipLink:
         self.flush(now)
         if self.held.dropped:
             dropped, self.held.dropped = self.held.dropped, []
-            self._owner.withheld(self, dropped)
+            self._owner.handler(None).withheld(self, dropped)
         return released
 
     def flush(self, now: float) -> None:
@@ -274,13 +260,17 @@ class GossipLink:
         self.is_finishing = True
 
     def finish_topic(self, topic_id: TopicId) -> None:
-        """End our stream for a topic. If we send on the topic again, we open a new stream."""
+        """End our stream for a topic, unless it is the last: released sidecars would close the connection."""
         if self.held.size:
             self._put_held(topic_id)
             self.flush(anyio.current_time())
-        outgoing = self._outgoing.pop(topic_id, None)
-        if outgoing:
+        if len(self._outgoing) > 1 and (outgoing := self._outgoing.pop(topic_id, None)):
             self.connection.send(outgoing.stream_id, b"", end=True)
+
+    @property
+    def backlog_bytes(self) -> int:
+        """The bytes that wait to be sent or acknowledged."""
+        return self.connection.backlog() + self.held.size
 
     @property
     def is_behind(self) -> bool:
@@ -289,8 +279,7 @@ class GossipLink:
             return True
         if not self.held.size:
             return False
-        is_full = self.connection.backlog() + self.held.size > self._max_backlog_bytes
-        return is_full or self.held.is_late(anyio.current_time())
+        return self.backlog_bytes > self._max_backlog_bytes or self.held.is_late(anyio.current_time())
 
     def _measure_backlog(self) -> None:
         self._backlog_bytes = backlog = self.connection.backlog()
@@ -330,7 +319,7 @@ class GossipLink:
         outgoing.written += len(data)
         self._owner.traffic.bytes_out += len(data)
         self._outgoing[topic_id] = outgoing
-        most = MAX_BACKLOG_BYTES + self._max_message_bytes(topic_id)
+        most = MAX_BACKLOG_BYTES + self._max_frame_bytes(topic_id)
         self._max_backlog_bytes = max(self._max_backlog_bytes, most)
         if batch.receipts and not self._unacked:
             self.connection.hasten_ack()
@@ -342,10 +331,14 @@ class GossipLink:
         return outgoing, len(data)
 
     def _judge_speed(self, now: float) -> None:
-        if self.connection.backlog() + self.held.size <= self._max_backlog_bytes:
+        if self.backlog_bytes <= self._max_backlog_bytes:
             self.slow_since = None
         elif self.slow_since is None:
             self.slow_since = now
+            self._owner.link_slow(self)
+
+    def _max_frame_bytes(self, header: TopicId) -> int:
+        return self._owner.handler(header).max_frame_bytes(header)
 
     # --- receiving frames and handling QUIC events -----------------------------------------------------
 
@@ -355,7 +348,7 @@ class GossipLink:
         self._owner.traffic.bytes_in += len(data)
         reader = self._readers.get(stream_id)
         if reader is None:
-            reader = self._readers[stream_id] = FrameReader(MIN_MAX_MESSAGE_BYTES, self._max_message_bytes)
+            reader = self._readers[stream_id] = FrameReader(MIN_MAX_MESSAGE_BYTES, self._max_frame_bytes)
         try:
             bodies = reader.feed(data)
         except DecodeError:
@@ -372,7 +365,7 @@ class GossipLink:
             self._take_early(now)
         self.read(now)
         if reader.skipped and reader.topic_id is not None:
-            self._owner.skipped(self, reader.topic_id, reader.skipped)
+            self._owner.handler(reader.topic_id).skipped(self, reader.topic_id, reader.skipped)
         if reader.failure:
             # Close the whole connection: after STOP_SENDING on one stream, an iroh-gossip peer would stop
             # sending on all streams.
@@ -383,8 +376,16 @@ class GossipLink:
         while self._early and (self._has_left or not self.is_too_fast):
             self._take_early(now)
             if self._early and anyio.current_time() > now + TURN_S:
-                self._owner.read_later(self)
+                self._read_later()
                 return
+
+    def _read_later(self) -> None:
+        self._owner.timer_queue.set(("read", self), anyio.current_time(), self.read)
+
+    def _hold_credit(self, wait_s: float) -> None:
+        self._owner.traffic.slowed += 1
+        at = anyio.current_time() + min(wait_s, CREDIT_INTERVAL_S)
+        self._owner.timer_queue.set(("credit", self), at, self.return_credit)
 
     def _take_early(self, now: float) -> None:
         portion = self._early.popleft()
@@ -399,13 +400,11 @@ class GossipLink:
         # Do not blame the peer for a wait that our own download cap causes.
         self.is_too_fast = wait_s > cap_s
         if wait_s and not self._has_left:
-            self._owner.hold_credit(self, wait_s)
+            self._hold_credit(wait_s)
         else:
             self.connection.consume(stream_id, size)
         if bodies and topic_id is not None:
-            self._reading = stream_id
-            self._owner.frames(self, topic_id, bodies)
-            self._reading = None
+            self._owner.handler(topic_id).frames(self, topic_id, bodies)
         if end:
             self._ended(stream_id)
 
@@ -418,13 +417,8 @@ class GossipLink:
         debt_s = self.intake.debt_s(now)
         self.is_too_fast = debt_s > cap_s
         if wait_s or self.is_too_fast:
-            self._owner.hold_credit(self, max(wait_s, debt_s))
+            self._hold_credit(max(wait_s, debt_s))
         self.read(now)
-
-    def note_goodbye(self) -> None:
-        """Record that the current frame is a Disconnect, so that the end of its stream is expected."""
-        if self._reading is not None:
-            self._goodbyes.add(self._reading)
 
     def stream_reset(self, connection: Connection, stream_id: int, code: int) -> None:
         """Forget a stream that the peer has reset."""
@@ -482,7 +476,7 @@ class GossipLink:
         self._owner.link_closed(self, reason)
         if self._early and (reason.by_peer or not self.is_too_fast):
             self._has_left = True
-            self._owner.read_later(self)
+            self._read_later()
 
     @property
     def has_incoming(self) -> bool:
@@ -491,7 +485,5 @@ class GossipLink:
 
     def _ended(self, stream_id: int) -> None:
         reader = self._readers.pop(stream_id, None)
-        is_polite = stream_id in self._goodbyes
-        self._goodbyes.discard(stream_id)
         if reader is not None and reader.topic_id is not None and not self._readers:
-            self._owner.link_quiet(self, is_polite=is_polite)
+            self._owner.link_quiet(self)

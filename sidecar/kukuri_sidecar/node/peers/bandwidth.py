@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kukuri_sidecar.node.config.fields import BandwidthConfig
-from kukuri_sidecar.node.topics.held_payloads import HeldCounters
+from kukuri_sidecar.node.peers.held_payloads import HeldCounters
 from kukuri_sidecar.proto.allowance import Allowance
 
 

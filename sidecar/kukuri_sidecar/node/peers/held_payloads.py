@@ -5,17 +5,27 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from itertools import chain
+from typing import Protocol
 
 from msgspec import Struct
 
-from kukuri_sidecar.node.topics.receipts import Receipt
-from kukuri_sidecar.wire.ids import MessageId, TopicId
+from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 
 # If we cannot forward a payload within this time, we drop it. The peer can get it elsewhere or request it.
 MAX_PASSING_WAIT_S = 2.0
 # We tell the application to slow down once a payload that it published has waited this long. The value is
 # well above 1 s, because a busy CPU alone can cause a 1 s delay.
 LATE_S = 3.0
+
+
+class Receipt(Protocol):
+    """Follows one frame to the peers that it is sent to."""
+
+    def note_sent(self, peer: EndpointId) -> bool:
+        """Count ``peer`` as a recipient; return whether ``note_ack`` is wanted."""
+
+    def note_ack(self, peer: EndpointId) -> None:
+        """Record that the QUIC stack of ``peer`` has acknowledged the whole frame."""
 
 
 class HeldPayload(Struct, frozen=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kukuri_sidecar.node.topics.receive_rate_limit import CREDIT_INTERVAL_S, SLACK, ReceiveRateLimit
+from kukuri_sidecar.node.peers.receive_rate_limit import CREDIT_INTERVAL_S, SLACK, ReceiveRateLimit
 
 
 @pytest.mark.parametrize(("messages", "waits"), [(1_999, False), (2_000, False), (2_001, True)])

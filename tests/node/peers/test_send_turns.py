@@ -9,10 +9,10 @@ from typing import cast
 import anyio
 import pytest
 
+from kukuri_sidecar.node.peers.bandwidth import Bandwidth
+from kukuri_sidecar.node.peers.link import Link
+from kukuri_sidecar.node.peers.send_turns import LEAST_TURN_S, SendTurns
 from kukuri_sidecar.node.timer_queue import TimerQueue
-from kukuri_sidecar.node.topics.bandwidth import Bandwidth
-from kukuri_sidecar.node.topics.gossip_link import GossipLink
-from kukuri_sidecar.node.topics.send_turns import LEAST_TURN_S, SendTurns
 
 pytestmark = pytest.mark.anyio
 
@@ -59,8 +59,8 @@ class Street:
     def __post_init__(self) -> None:
         self.turns = SendTurns(cast("Bandwidth", self.cap), self.timer_queue)
 
-    def link(self, name: str, payloads: int, *, is_stuck: bool = False) -> GossipLink:
-        link = cast("GossipLink", FakeLink(name, self.cap, self.sent, FakeHeld(payloads), is_stuck))
+    def link(self, name: str, payloads: int, *, is_stuck: bool = False) -> Link:
+        link = cast("Link", FakeLink(name, self.cap, self.sent, FakeHeld(payloads), is_stuck))
         self.turns.wait(link)
         return link
 

@@ -1,0 +1,68 @@
+"""What hosts see of the connection pool, with real processes."""
+
+from contextlib import AsyncExitStack
+
+import anyio
+import pytest
+
+from peers.sidecar import node
+
+pytestmark = pytest.mark.anyio
+
+TOPIC = "5a" * 32
+KEY = "07" * 32
+HELLO = "aGVsbG8="
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+async def test_a_connection_to_a_peer_outside_our_only_topic_stays():
+    async with node() as alone, node() as outsider:
+        await alone.join(TOPIC)
+        await alone.call("peer.connect", peer=outsider.address)
+        await anyio.sleep(
+            8
+        )  # A Join is given up after 5 s, and a peer without streams was dropped 2 s later.
+        states = [one["state"] for one in alone.events if one["type"] == "peer.state"]
+        assert states == ["connecting", "connected"]
+
+
+@pytest.mark.parametrize("at_once", [1, 2])
+async def test_more_recipients_than_max_peers_get_their_message(at_once):
+    async with AsyncExitStack() as stack:
+        sender = await stack.enter_async_context(node(config={"max_peers": 3}))
+        others = [await stack.enter_async_context(node()) for _ in range(4)]
+        for first in range(0, 8, at_once):
+            group = (others * 2)[first : first + at_once]
+            calls = [
+                await sender.send("peer.send", endpoint_id=one.address, payload_b64=HELLO) for one in group
+            ]
+            for call, one in zip(calls, group, strict=True):
+                await one.wait("peer.message", message_id=(await sender.answer(call))["message_id"])
+
+
+@pytest.mark.parametrize("method", ["peer.send", "peer.connect", "topic.join"])
+async def test_a_fresh_ticket_reaches_a_peer_that_has_restarted_on_another_port(method):
+    async with node() as caller:
+        async with node(secret_key_hex=KEY) as before:
+            await caller.call("peer.send", endpoint_id=before.address, payload_b64=HELLO)
+            before.process.kill()
+            await before.process.wait()
+        async with node(secret_key_hex=KEY) as after:
+            if method == "peer.send":
+                await caller.call(method, endpoint_id=after.address, payload_b64=HELLO)
+                await after.wait("peer.message")
+            elif method == "peer.connect":
+                connected = await caller.call(method, peer=after.address)
+                assert connected["address"] == after.address.partition("@")[2]
+            else:
+                await after.join(TOPIC)
+                await caller.join(TOPIC, after.address)
+                await caller.wait("topic.neighbor_up")
+        # It did not wait until the old connection had timed out.
+        reasons = [one["reason"] for one in caller.events if one["type"] == "peer.state"]
+        assert "local" in reasons
+        assert "idle" not in reasons

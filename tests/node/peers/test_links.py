@@ -1,0 +1,127 @@
+"""Choice of the connection to write on when a peer has several, and the closing of the others."""
+
+from dataclasses import dataclass
+from itertools import permutations
+from math import inf
+
+import anyio
+import pytest
+
+from kukuri_sidecar.node.peers.links import MUTE_TIMEOUT_S, SLOW_TIMEOUT_S
+from kukuri_sidecar.node.peers.records import SIMULTANEOUS_S, PeerRecord
+from kukuri_sidecar.wire.gossip_messages import ALPN
+from kukuri_sidecar.wire.ids import EndpointId
+from sim.nodes import TOPIC, simulated_world
+
+LESSER, GREATER = EndpointId(bytes(32)), EndpointId(bytes([1]) * 32)
+MOMENT_S = 0.1
+
+
+@dataclass(eq=False)
+class Connection:
+    peer: EndpointId
+    inbound: bool
+    established_at: float = 0.0
+    is_closed: bool = False
+    is_iroh: bool = False
+    dialled_at: float = -inf
+
+
+def record(*connections, is_last_finishing=False):
+    peer = PeerRecord()
+    for one in connections:
+        peer.add(one, LESSER if one.peer is GREATER else GREATER, is_last_finishing=is_last_finishing)
+    return peer
+
+
+@pytest.mark.parametrize("gap_s", [0.0, 0.1, SIMULTANEOUS_S])
+@pytest.mark.parametrize("peer", [LESSER, GREATER])
+def test_of_simultaneous_dials_the_lesser_ids_is_written(peer, gap_s):
+    """The order in which they were established does not matter, because it may differ between the sides."""
+    for order in permutations((True, False)):
+        both = [Connection(peer, inbound, index * gap_s) for index, inbound in enumerate(order)]
+        assert [one.inbound for one in record(*both).connections] == [peer is GREATER, peer is LESSER]
+
+
+@pytest.mark.parametrize("inbound", [False, True])
+@pytest.mark.parametrize("peer", [LESSER, GREATER])
+def test_a_later_connection_replaces_the_old_one(peer, inbound):
+    """The peer was restarted, or lost the old connection without our noticing."""
+    old, new = Connection(peer, not inbound), Connection(peer, inbound, SIMULTANEOUS_S + 0.001)
+    assert record(old, new).connections == [old, new]
+
+
+@pytest.mark.parametrize("reason", ["same side", "closed", "goodbye"])
+def test_a_connection_that_cannot_be_a_rival_is_replaced_at_once(reason):
+    old, new = (
+        Connection(GREATER, reason == "same side", is_closed=reason == "closed"),
+        Connection(GREATER, True),
+    )
+    assert record(old, new, is_last_finishing=reason == "goodbye").connections == [old, new]
+
+
+@pytest.mark.parametrize(
+    ("is_iroh", "dialled_at", "replaces"), [(True, 0.1, True), (True, -0.1, False), (False, 0.1, False)]
+)
+def test_a_dial_back_to_an_iroh_node_is_no_simultaneous_dial(is_iroh, dialled_at, replaces):
+    old, new = (
+        Connection(LESSER, True),
+        Connection(LESSER, False, 0.3, is_iroh=is_iroh, dialled_at=dialled_at),
+    )
+    assert record(old, new).connections[-1] is (new if replaces else old)
+
+
+def test_when_the_written_one_is_gone_the_newest_open_spare_is_its_heir():
+    first, second, closed, written = all_four = [Connection(GREATER, True, index) for index in range(4)]
+    peer = record(*all_four)
+    closed.is_closed = True
+    peer.remove(written)
+    assert peer.connections == [closed, first, second]
+
+
+@pytest.fixture
+async def pair(rng):
+    async with simulated_world(rng) as world:
+        a, b = await world.node(), await world.node()
+        await a.peers.connect(b.hint, 1)
+        yield a, b
+
+
+@pytest.mark.anyio
+async def test_an_outdated_spare_is_closed_once_nothing_comes_on_it(pair):
+    """A Rust node never closes its streams on the old connection."""
+    a, b = pair
+    old = b.peers.links.get(a.id)
+    old.finish, b.peers.links.link_quiet = lambda: None, lambda _: None
+    old.write(TOPIC, b"x")
+    await anyio.sleep(10)
+    new = await a.endpoint.dial(b.id, [b.endpoint.address], ALPN, a.peers._enter, timeout_s=1)
+    await anyio.sleep(1)
+    old.write(TOPIC, b"x")
+    await anyio.sleep(MUTE_TIMEOUT_S)
+    assert len(a.endpoint.connections) == 2
+    await anyio.sleep(MUTE_TIMEOUT_S)
+    assert a.endpoint.connections == [new]
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("reads_again", [True, False])
+async def test_a_peer_that_reads_nothing_is_closed(pair, reads_again):
+    a, b = pair
+    link = a.peers.links.get(b.id)
+
+    def fill_up():
+        link.connection.reads = False
+        while link.write(TOPIC, bytes(4_000), is_payload=True):
+            pass
+
+    fill_up()
+    await anyio.sleep(SLOW_TIMEOUT_S - MOMENT_S)
+    assert not link.connection.is_closed
+    if reads_again:
+        link.connection._on_ack(2, link.connection.backlog(), 0.0)
+        fill_up()
+    await anyio.sleep(2 * MOMENT_S)
+    assert link.connection.is_closed is not reads_again
+    await anyio.sleep(SLOW_TIMEOUT_S)
+    assert link.connection.is_closed
