@@ -2,7 +2,7 @@
 
 Run with ``PYTHONPATH=sidecar:tests``. First iroh-gossip's own scenarios with its seeds and statistics, then
 scenarios that it does not simulate: mass failure, partition, churn, a join flood. With more than a thousand
-nodes only our policy runs, and with one seed: a scenario of 10,000 takes minutes.
+nodes only one seed runs: a scenario of 10,000 takes minutes.
 """
 
 from __future__ import annotations
@@ -13,27 +13,14 @@ import time
 from functools import partial
 from statistics import mean
 
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipCoreConfig
 from sim.gossip_costs import cpu_per_message_us, ihave_flood
 from sim.gossip_scenarios import churn, join_flood, kill, partition, settled
-from sim.gossip_sim import UPSTREAM_SEEDS, run_scenario
+from sim.gossip_sim import RUST, UPSTREAM_SEEDS, run_scenario
 from sim.kernel import in_a_copy
 
-# Measured with iroh-gossip 0.101.0: RMR, LDH, duration in ms; no message was missed.
-RUST = {
-    ("single", 20): (0.145, 3.0, 94),
-    ("single", 100): (0.101, 5.8, 177),
-    ("single", 1000): (0.074, 13.0, 392),
-    ("multi", 20): (0.507, 5.1, 184),
-    ("multi", 100): (0.532, 10.6, 322),
-    ("multi", 1000): (0.481, 21.5, 626),
-    ("all", 20): (1.36, 5.7, 500),
-    ("all", 100): (1.06, 10.6, 699),
-}
 # The same code with other random numbers, all four seeds: mean number of neighbors after bootstrap.
 RUST_ACTIVE = {20: 4.35, 100: 4.28, 1000: 4.21}
-POLICIES = {"upstream's": UPSTREAM, "ours": GossipCoreConfig()}
-MAX_COMPARED_NODES = 1_000
+MAX_REPEATED_NODES = 1_000
 # iroh-gossip's state machines after killing a share of 1,000 nodes: delivery of single messages at 0, 1, 2, 4
 # and 30 s.
 SPEC_FAILURE = {
@@ -50,14 +37,9 @@ MAX_BURST_NODES = 200  # every node sends, so the deliveries per round grow with
 BURST_ROUNDS = 5
 
 
-def policies(count: int) -> dict[str, GossipCoreConfig]:
-    """Return the policies that can be simulated with this many nodes."""
-    return POLICIES if count <= MAX_COMPARED_NODES else {"ours": GossipCoreConfig()}
-
-
 def scenarios(nodes: list[int]) -> None:
     """Print iroh-gossip's three scenarios."""
-    print("scenario  nodes  policy       RMR    LDH   duration  missed  neighbors")
+    print("scenario  nodes  code         RMR    LDH   duration  missed  neighbors")
     for scenario in ("single", "multi", "all"):
         for count in nodes:
             if scenario == "all" and count > MAX_BURST_NODES:
@@ -65,52 +47,44 @@ def scenarios(nodes: list[int]) -> None:
             seeds = UPSTREAM_SEEDS[: 4 if count < 1_000 else 2 if count == 1_000 else 1]
             if (rust := RUST.get((scenario, count))) is not None:
                 _row(scenario, count, "Rust", *rust, 0.0, RUST_ACTIVE[count])
-            for name, config in policies(count).items():
-                rounds = BURST_ROUNDS if scenario == "all" and count > 20 else 30
-                runs = [run_scenario(scenario, count, seed, config, rounds)[1] for seed in seeds]
-                _row(
-                    scenario,
-                    count,
-                    name,
-                    mean(f.rmr for f in runs),
-                    mean(f.ldh for f in runs),
-                    1000 * mean(f.duration_s for f in runs),
-                    mean(f.missed for f in runs),
-                    mean(f.mean_active for f in runs),
-                )
+            rounds = BURST_ROUNDS if scenario == "all" and count > 20 else 30
+            runs = [run_scenario(scenario, count, seed, rounds)[1] for seed in seeds]
+            _row(
+                scenario,
+                count,
+                "ours",
+                mean(f.rmr for f in runs),
+                mean(f.ldh for f in runs),
+                1000 * mean(f.duration_s for f in runs),
+                mean(f.missed for f in runs),
+                mean(f.mean_active for f in runs),
+            )
 
 
 def failures(count: int) -> None:
     """Print delivery after mass failures; each swarm settles once and is then killed in five ways."""
-    print(f"\nkilled of {count:5}  policy        0 s    1 s    2 s    4 s   30 s  largest part  neighbors")
+    print(f"\nkilled of {count:5}  code          0 s    1 s    2 s    4 s   30 s  largest part  neighbors")
     if count == 1_000:
         for killed, spec in SPEC_FAILURE.items():
-            print(f"{killed:11.0%}      spec      ", *(f"{ratio:6.3f}" for ratio in spec))
-    for name, config in policies(count).items():
-        runs = {}
-        for seed in FAILURE_SEEDS if count <= MAX_COMPARED_NODES else (0,):
-            sim = settled(count, seed, config)
-            for killed in SPEC_FAILURE:
-                failure = in_a_copy(partial(kill, sim, killed, FAILURE_TIMES))
-                runs.setdefault(killed, []).append(failure)
-        for killed, found in runs.items():
-            ratios = [f"{mean(run.delivery[at] for run in found):6.3f}" for at in FAILURE_TIMES]
-            part, active = mean(r.largest_part for r in found), mean(r.mean_active for r in found)
-            print(f"{killed:11.0%}      {name:10}", *ratios, f"{part:12.3f} {active:10.2f}", flush=True)
+            print(f"{killed:11.0%}      Rust      ", *(f"{ratio:6.3f}" for ratio in spec))
+    runs = {}
+    for seed in FAILURE_SEEDS if count <= MAX_REPEATED_NODES else (0,):
+        sim = settled(count, seed)
+        for killed in SPEC_FAILURE:
+            failure = in_a_copy(partial(kill, sim, killed, FAILURE_TIMES))
+            runs.setdefault(killed, []).append(failure)
+    for killed, found in runs.items():
+        ratios = [f"{mean(run.delivery[at] for run in found):6.3f}" for at in FAILURE_TIMES]
+        part, active = mean(r.largest_part for r in found), mean(r.mean_active for r in found)
+        print(f"{killed:11.0%}      ours      ", *ratios, f"{part:12.3f} {active:10.2f}", flush=True)
 
 
 def partitions(largest: int) -> None:
     """Print how split swarms merge again."""
-    print("\npartition                            policy      whole after        Joins  probes")
-    mixed = "20 % ours"
+    print("\npartition                            peers       whole after        Joins  probes")
     for count, split_s in ((10, 1_800.0), (30, 1_800.0), (200, 120.0)):
-        for name in (*POLICIES, mixed):
-            plain = 0.8 if name == mixed else 0.0
-            config = POLICIES.get(name)
-            runs = [
-                partition(count, split_s, seed, config, limit_s=120.0, plain=plain, plain_config=UPSTREAM)
-                for seed in FAILURE_SEEDS
-            ]
+        for name, plain in (("ours", 0.0), ("20 % probe", 0.8)):
+            runs = [partition(count, split_s, seed, limit_s=120.0, plain=plain) for seed in FAILURE_SEEDS]
             times = " ".join(
                 "never" if r.healed_after_s is None else f"{r.healed_after_s:.0f} s" for r in runs
             )
@@ -125,37 +99,30 @@ def partitions(largest: int) -> None:
 
 def disorder(count: int) -> None:
     """Print delivery under churn, and to a peer under a join flood."""
-    minutes = 10.0 if count <= MAX_COMPARED_NODES else 2.0
-    print(
-        f"\nchurn, {minutes:2.0f} minutes                    policy      worst    mean  neighbors  isolated"
-    )
+    minutes = 10.0 if count <= MAX_REPEATED_NODES else 2.0
+    print(f"\nchurn, {minutes:2.0f} minutes                    worst    mean  neighbors  isolated")
     for per_minute in (0.01, 0.1):
-        for name, config in policies(count).items():
-            result = churn(count, per_minute, minutes, 0, config)
-            what = f"{count} nodes, {per_minute:.0%} a minute"
-            print(
-                f"{what:36} {name:10} {result.worst:6.3f} {result.mean:7.4f}"
-                f" {result.mean_active:10.2f} {result.isolated:9}",
-                flush=True,
-            )
+        result = churn(count, per_minute, minutes, 0)
+        what = f"{count} nodes, {per_minute:.0%} a minute"
+        print(
+            f"{what:36}{result.worst:6.3f} {result.mean:7.4f} {result.mean_active:10.2f} {result.isolated:9}",
+            flush=True,
+        )
 
 
 def floods(largest: int) -> None:
     """Print the effect of a flood of joining peers on one peer's neighbors."""
-    print(
-        "\njoin flood, one minute               policy      honest neighbors: worst   mean  >= 2   delivery"
-    )
+    print("\njoin flood, one minute               honest neighbors: worst   mean  >= 2   delivery")
     for honest, strangers in ((100, 200), (max(1_000, largest), 4_000)):
-        for name, config in policies(honest).items():
-            seeds = FLOOD_SEEDS if honest <= MAX_COMPARED_NODES else (0,)
-            runs = [join_flood(honest, strangers, 60.0, seed, config) for seed in seeds]
-            what = f"{honest} nodes, {strangers} strangers"
-            print(
-                f"{what:36} {name:10} {min(r.worst_honest for r in runs):24}"
-                f" {mean(r.mean_honest for r in runs):6.2f} {mean(r.safe for r in runs):6.1%}"
-                f" {mean(r.delivery for r in runs):9.3f}",
-                flush=True,
-            )
+        seeds = FLOOD_SEEDS if honest <= MAX_REPEATED_NODES else (0,)
+        runs = [join_flood(honest, strangers, 60.0, seed) for seed in seeds]
+        what = f"{honest} nodes, {strangers} strangers"
+        print(
+            f"{what:36}{min(r.worst_honest for r in runs):24}"
+            f" {mean(r.mean_honest for r in runs):6.2f} {mean(r.safe for r in runs):6.1%}"
+            f" {mean(r.delivery for r in runs):9.3f}",
+            flush=True,
+        )
 
 
 def costs() -> None:

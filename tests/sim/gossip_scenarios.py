@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import inf
 from statistics import mean
 
 from gossip_script import TOPIC
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, GossipCoreConfig
+from kukuri_sidecar.proto.gossip.config import GossipCoreConfig, MembershipConfig, ProbeConfig
 from kukuri_sidecar.proto.gossip.events import Delivered, Received
 from kukuri_sidecar.wire.gossip_messages import Join, Neighbor, Priority
 from sim.gossip_sim import GossipSim, SimNode
@@ -17,6 +18,10 @@ QUIET_S = 180.0  # before the failure, so that the views have settled
 IDLE_TIMEOUT_S = (15.0, 30.0)  # QUIC notices a death within this time
 DIAL_TIMEOUT_S = 5.0  # our handshake timeout
 COUNTED_FOR_S = 5.0  # a message counts if it arrives within this time; iroh-gossip's round timeout
+# A peer that leaves repairs to others: it has no timer to probe, to refill its view or to shuffle early.
+PLAIN = GossipCoreConfig(
+    membership=MembershipConfig(first_refill_s=inf, first_shuffle_s=inf), probe=ProbeConfig(interval_s=inf)
+)
 
 
 class Tracker:
@@ -61,11 +66,9 @@ class Failure:
     mean_active: float
 
 
-def settled(
-    count: int, seed: int, config: GossipCoreConfig | None = None, quiet_s: float = QUIET_S
-) -> GossipSim:
+def settled(count: int, seed: int, quiet_s: float = QUIET_S) -> GossipSim:
     """Return a swarm that has run without traffic for a while."""
-    sim = GossipSim(count, seed, config)
+    sim = GossipSim(count, seed)
     sim.bootstrap()
     sim.run(quiet_s)
     return sim
@@ -96,15 +99,15 @@ def kill(
     )
 
 
-def first_neighbors_die(seed: int, config: GossipCoreConfig | None = None) -> float:
+def first_neighbors_die(seed: int) -> float:
     """Let five plain nodes and five sidecars join one after another, then kill the first and two more.
 
     Returns the worst delivery of messages sent 35 s later, when all deaths have been noticed.
     """
-    sim = GossipSim(0, seed, config, LinkConfig(latency_s=(0.0005, 0.002)))
+    sim = GossipSim(0, seed, LinkConfig(latency_s=(0.0005, 0.002)))
     sim.dial_timeout_s = DIAL_TIMEOUT_S
     for number in range(10):
-        sim.add_node(UPSTREAM if number < 5 else config)
+        sim.add_node(PLAIN if number < 5 else None)
     for number in range(10):
         sim.join(number, [0] if number else [])
         sim.run(0.05)
@@ -134,22 +137,20 @@ def partition(
     count: int,
     split_s: float,
     seed: int,
-    config: GossipCoreConfig | None = None,
     *,
     limit_s: float = 300.0,
     every_s: float = 1.0,
     split_every_s: float = 10.0,
     plain: float = 0.0,
-    plain_config: GossipCoreConfig | None = None,
 ) -> Healing:
     """Split a swarm in halves for ``split_s``, reconnect them, publish until all peers receive a message.
 
-    ``plain`` is the share of peers that run ``plain_config`` instead.
+    ``plain`` is the share of peers that are ``PLAIN``.
     """
-    sim = GossipSim(0, seed, config)
+    sim = GossipSim(0, seed)
     sim.dial_timeout_s = DIAL_TIMEOUT_S
     for number in range(count):
-        sim.add_node(plain_config if number < count * plain else config)
+        sim.add_node(PLAIN if number < count * plain else None)
     sim.bootstrap()
     tracker = Tracker(sim)
     everybody = set(range(count))
@@ -197,11 +198,9 @@ class Churn:
     isolated: int
 
 
-def churn(
-    count: int, per_minute: float, minutes: float, seed: int, config: GossipCoreConfig | None = None
-) -> Churn:
+def churn(count: int, per_minute: float, minutes: float, seed: int) -> Churn:
     """Crash and add peers at a steady rate; only QUIC's idle timeout reveals the deaths."""
-    sim = GossipSim(count, seed, config)
+    sim = GossipSim(count, seed)
     sim.dial_timeout_s = DIAL_TIMEOUT_S
     sim.bootstrap()
     sim.run(30.0)
@@ -257,11 +256,9 @@ class Flood:
     delivery: float  # of honest messages to the attacked peer
 
 
-def join_flood(
-    count: int, strangers: int, seconds: float, seed: int, config: GossipCoreConfig | None = None
-) -> Flood:
+def join_flood(count: int, strangers: int, seconds: float, seed: int) -> Flood:
     """Let ``strangers`` that forward nothing join one honest peer, twenty a second, each repeatedly."""
-    sim = GossipSim(count + strangers, seed, config)
+    sim = GossipSim(count + strangers, seed)
     honest = set(range(count))
     for number in honest:
         sim.join(number, [0] if number else [])

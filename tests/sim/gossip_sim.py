@@ -37,6 +37,18 @@ BOOTSTRAP_TRIPS = 20  # sim.rs, BootstrapMode::Single
 ROUND_TIMEOUT_S = 5.0  # sim.rs, gossip_round_timeout
 AFTER_LAST_MESSAGE_S = 1e-6  # sim.rs, kill_connection
 
+# Measured with iroh-gossip 0.101.0: RMR, LDH, duration in ms; no message was missed.
+RUST = {
+    ("single", 20): (0.145, 3.0, 94),
+    ("single", 100): (0.101, 5.8, 177),
+    ("single", 1000): (0.074, 13.0, 392),
+    ("multi", 20): (0.507, 5.1, 184),
+    ("multi", 100): (0.532, 10.6, 322),
+    ("multi", 1000): (0.481, 21.5, 626),
+    ("all", 20): (1.36, 5.7, 500),
+    ("all", 100): (1.06, 10.6, 699),
+}
+
 
 @dataclass(frozen=True, slots=True)
 class RoundStats:
@@ -67,7 +79,6 @@ class GossipSim:
         self,
         count: int,
         seed: int,
-        config: GossipCoreConfig | None = None,
         links: LinkConfig | None = None,
         *,
         are_sidecars: bool = False,
@@ -76,7 +87,7 @@ class GossipSim:
         self.rng = Random(seed)
         self.kernel = Kernel()
         self.links = Links(links or LinkConfig(), Random(self.rng.getrandbits(64)))
-        self.config = config or GossipCoreConfig()
+        self.config = GossipCoreConfig()
         self._are_sidecars = are_sidecars
         self.nodes: list[SimNode] = []
         self._number: dict[EndpointId, int] = {}
@@ -323,12 +334,11 @@ def run_scenario(
     scenario: str,
     count: int,
     seed: int,
-    config: GossipCoreConfig | None = None,
     rounds: int = 30,
     links: LinkConfig | None = None,
 ) -> tuple[GossipSim, Figures]:
     """Run one of iroh-gossip's scenarios: ``single``, ``multi`` or ``all``."""
-    sim = GossipSim(count, seed, config, links)
+    sim = GossipSim(count, seed, links)
     sim.bootstrap()
     active = sim.active_histogram()
     mean_active = sim.mean_active()

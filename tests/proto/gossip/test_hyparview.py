@@ -353,7 +353,7 @@ def test_the_expected_close_after_an_eviction_changes_nothing() -> None:
 
 def test_a_peer_that_cannot_be_dialled_is_forgotten_and_the_next_one_asked() -> None:
     """iroh-gossip waits for its timeout of 500 ms even after the dial has failed."""
-    script = Script(replace(SETTLED, parallel_requests=False), active=[1])
+    script = Script(replace(SETTLED, active_view=2), active=[1])
     script.know([7, 8])
     script.got(1, ShuffleReply(()))
     [asked] = script.pending
@@ -440,7 +440,7 @@ def test_our_own_stall_is_no_fault_of_the_peer() -> None:
 
 def test_a_refusal_is_followed_by_another_request_soon_and_not_of_the_same_peer() -> None:
     """iroh-gossip waits for the next shuffle, up to a minute."""
-    script = Script(replace(SETTLED, parallel_requests=False), active=[1])
+    script = Script(replace(SETTLED, active_view=2), active=[1])
     script.know([7, 8])
     script.got(1, ShuffleReply(()))
     [asked] = script.pending
@@ -547,7 +547,7 @@ def test_an_evicted_neighbor_is_told_of_a_peer_that_seeks() -> None:
 
 
 def test_who_asked_us_in_vain_is_asked_first_when_a_slot_is_free() -> None:
-    script = Script(replace(SETTLED, parallel_requests=False), active=[1, 2, 3, 4, 5])
+    script = Script(active=[1, 2, 3, 4, 5])
     script.know(range(20, 30))
     script.got(8, Neighbor(LOW, b"there"))
     effects = script.closed(1, now=1.0)
@@ -560,7 +560,7 @@ def test_who_asked_us_in_vain_is_asked_first_when_a_slot_is_free() -> None:
 
 
 def test_whom_a_full_peer_names_first_is_asked_first() -> None:
-    script = Script(replace(SETTLED, parallel_requests=False), active=[1])
+    script = Script(replace(SETTLED, active_view=3), active=[1])
     script.know([7])
     script.got(1, ShuffleReply(()))
     script.got(7, ShuffleReply((info(8), *(info(n) for n in range(20, 30)))))

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from gossip_script import TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, BroadcastConfig
+from kukuri_sidecar.proto.gossip.config import BroadcastConfig
 from kukuri_sidecar.proto.gossip.copies import Copies
 from kukuri_sidecar.proto.gossip.events import Delivered, GossipEffect, PromisesBroken, Send
 from kukuri_sidecar.proto.gossip.limits import TopicCounters, Total
@@ -21,7 +21,7 @@ from kukuri_sidecar.proto.gossip.source_trees import SourceTrees
 from kukuri_sidecar.wire.gossip_messages import Gossip, GossipMessage, Graft, IHave, Prune, encode
 from kukuri_sidecar.wire.ids import EndpointId, MessageId
 
-FIXED = replace(BroadcastConfig(), adaptive_graft=False)  # 300 ms, then 150 ms
+CONFIG = BroadcastConfig()  # until it has measured delays, a Graft follows after 300 ms, then 150 ms
 WAIT_S = 0.301  # the graft timeout, rounded up to the timers' resolution
 RETRY_S = 0.156
 
@@ -31,7 +31,7 @@ class Script:
 
     def __init__(
         self,
-        config: BroadcastConfig = FIXED,
+        config: BroadcastConfig = CONFIG,
         *,
         eager: Iterable[int] = (),
         lazy: Iterable[int] = (),
@@ -165,7 +165,6 @@ def test_a_payload_is_passed_on_announced_and_delivered_with_the_hops_it_came_wi
 
 def test_a_payload_is_not_announced_to_its_sender() -> None:
     script = Script(eager=[1], lazy=[2, 3])
-    script.tree._config = replace(FIXED, adopt_deliverer=False)
     script.gossip(2, b"hi")
     assert script.wait(0.005) == [Send(peers([3]), TOPIC, IHave(((HI, 1),)))]
 
@@ -255,7 +254,7 @@ def test_lazy_sidecars_get_small_payloads_and_the_others_are_told() -> None:
     script = Script(eager=[1], lazy=[2, 3], sidecars=[1, 3])
     assert script.publish(b"hi") == [Send(peers([1, 3]), TOPIC, Gossip(HI, b"hi", 0, HI[:8]))]
     assert script.wait(0.005) == [Send(peers([2]), TOPIC, IHave(((HI, 0),)))]
-    big = bytes(FIXED.max_copied_bytes + 1)
+    big = bytes(CONFIG.max_copied_bytes + 1)
     assert script.publish(big) == [Send(peers([1]), TOPIC, Gossip(message_id(big), big, 0))]
 
 
@@ -275,7 +274,7 @@ def test_whom_others_serve_gets_no_copies_but_hears_of_them_later() -> None:
     assert of_type(script.gossip(1, b"next", tree=HI[:8], now=1.0), Send) == [
         Send(peers([3]), TOPIC, next_one)
     ]
-    assert script.wait(1.0 + FIXED.late_dispatch_s) == [Send(peers([2]), TOPIC, IHave(((next_one.id, 1),)))]
+    assert script.wait(1.0 + CONFIG.late_dispatch_s) == [Send(peers([2]), TOPIC, IHave(((next_one.id, 1),)))]
 
 
 def test_whoever_misses_something_gets_everything_again() -> None:
@@ -385,15 +384,6 @@ def test_a_rush_wakes_the_tree() -> None:
     assert sent_to(script.gossip(2, high, now=0.1), 2) == [Prune()]
 
 
-def test_with_upstreams_policy_every_copy_cuts() -> None:
-    script = Script(UPSTREAM.broadcast, eager=[1, 2, 3])
-    script.gossip(1, b"one")
-    script.gossip(1, b"two")
-    script.gossip(2, b"one")
-    script.gossip(3, b"two")
-    assert script.eager == [1]
-
-
 # --- announcements and Grafts -------------------------------------------------------------------------------
 
 
@@ -406,15 +396,6 @@ def test_a_promise_is_called_in_when_the_payload_does_not_come() -> None:
     assert script.eager == [1, 2]
     assert script.wait(0.306 + RETRY_S) == [Send(peers([3]), TOPIC, Graft(HI, 5))]
     assert script.counters.broken_promises == 1
-
-
-def test_upstreams_timeouts_can_be_had() -> None:
-    script = Script(UPSTREAM.broadcast, eager=[1], lazy=[2, 3])
-    script.ihave(2, HI)
-    script.ihave(3, HI)
-    assert script.wait(0.079) == []
-    assert len(sent_to(script.wait(0.0851), 2)) == 1
-    assert len(sent_to(script.wait(0.131), 3)) == 1
 
 
 def test_a_payload_in_time_needs_no_graft() -> None:
@@ -514,7 +495,7 @@ def test_a_link_that_turned_eager_meanwhile_still_gets_its_announcement() -> Non
 
 
 def test_peers_with_the_same_announcements_share_an_effect() -> None:
-    script = Script(replace(FIXED, adopt_deliverer=False), eager=[1], lazy=[2, 3, 4])
+    script = Script(eager=[1], lazy=[2, 3, 4])
     script.gossip(1, b"a")
     script.gossip(2, b"b")
     a, b = (message_id(b"a"), 1), (message_id(b"b"), 1)
@@ -640,19 +621,13 @@ def test_a_newcomer_that_lost_a_connection_wants_what_it_missed() -> None:
     assert asks(script, 2, 1.0)
 
 
-def test_with_upstreams_policy_nothing_is_offered() -> None:
-    script = Script(UPSTREAM.broadcast)
-    script.publish(b"hi")
-    assert offered(script, 1) == []
-
-
 # --- tree optimisation --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("hops", "is_switched"), [(6, False), (8, False), (9, True)])
 def test_upstreams_own_test_of_the_optimisation(hops: int, *, is_switched: bool) -> None:
     """plumtree.rs test optimize_tree: a path shorter by 7 hops is worth a switch; we count the same way."""
-    script = Script(replace(FIXED, optimize_hops=7, optimize_after=1), eager=[2, 3])
+    script = Script(replace(CONFIG, optimize_hops=7, optimize_after=1), eager=[2, 3])
     script.tree.prune(peer_id(2))
     script.ihave(2, HI, hops=2)
     effects = script.gossip(3, b"hi", hops=hops - 1)
@@ -663,7 +638,7 @@ def test_upstreams_own_test_of_the_optimisation(hops: int, *, is_switched: bool)
 
 def test_an_eager_peer_that_announces_counts_us_as_lazy_and_gets_a_graft() -> None:
     """Without the Graft, iroh-gossip prunes the other link and may be left with no eager one."""
-    script = Script(replace(FIXED, optimize_after=1), eager=[2, 3])
+    script = Script(replace(CONFIG, optimize_after=1), eager=[2, 3])
     script.ihave(2, HI, hops=1)
     effects = script.gossip(3, b"hi", hops=5)
     assert sent_to(effects, 2)[-1] == Graft(None, 1)
@@ -706,7 +681,7 @@ def test_ids_beyond_what_a_frame_holds_are_ignored(count: int) -> None:
 
 @pytest.mark.parametrize("count", [1_999, 2_000, 2_001])
 def test_a_peer_may_announce_two_thousand_ids_a_second(count: int) -> None:
-    script = Script(replace(FIXED, max_missing_per_peer=10_000), lazy=[1])
+    script = Script(replace(CONFIG, max_missing_per_peer=10_000), lazy=[1])
     for ids in frames_of(some_ids(count)):
         script.ihave(1, *ids)
     assert script.missing == min(count, 2_000)
@@ -716,7 +691,7 @@ def test_a_peer_may_announce_two_thousand_ids_a_second(count: int) -> None:
 
 @pytest.mark.parametrize("count", [1_999, 2_000, 2_001])
 def test_a_peer_may_owe_us_two_thousand_payloads(count: int) -> None:
-    script = Script(replace(FIXED, ids_per_peer_s=10_000.0), lazy=[1])
+    script = Script(replace(CONFIG, ids_per_peer_s=10_000.0), lazy=[1])
     for ids in frames_of(some_ids(count)):
         script.ihave(1, *ids)
     assert script.missing == min(count, 2_000)
@@ -726,7 +701,7 @@ def test_a_peer_may_owe_us_two_thousand_payloads(count: int) -> None:
 
 @pytest.mark.parametrize("count", [99, 100, 101])
 def test_a_topic_misses_so_many_payloads_and_no_more(count: int) -> None:
-    script = Script(replace(FIXED, max_missing_per_topic=100), lazy=[1])
+    script = Script(replace(CONFIG, max_missing_per_topic=100), lazy=[1])
     script.ihave(1, *some_ids(50))
     script.ihave(2, *some_ids(count - 50, 50))
     assert script.missing == min(count, 100)
@@ -789,7 +764,7 @@ def test_two_hundred_payloads_a_second_are_sent_to_one_peer_on_request(count: in
 
 
 def test_records_of_answers_are_bounded() -> None:
-    script = Script(replace(FIXED, max_answer_records=10), eager=[1])
+    script = Script(replace(CONFIG, max_answer_records=10), eager=[1])
     for i in range(30):
         script.publish(b"%d" % i)
         script.graft(1, message_id(b"%d" % i))
@@ -885,12 +860,6 @@ def test_a_needed_graft_teaches_nothing_and_a_hasty_one_teaches_patience() -> No
     assert timing._samples == []
     script.gossip(1, b"hi", now=0.45)
     assert timing._samples == [0.45]
-
-
-def test_upstreams_timeouts_never_move() -> None:
-    script = Script(UPSTREAM.broadcast, eager=[1], lazy=[2])
-    observe(script, 0.01, 64)
-    assert (script.tree.timing.timeout_s, script.tree.timing.retry_s) == (0.08, 0.04)
 
 
 def test_ids_of_peers() -> None:

@@ -101,12 +101,6 @@ def test_without_messages_and_with_enough_neighbors_nobody_is_probed() -> None:
     assert script.probes(300.0) == []
 
 
-def test_without_the_probe_nobody_is_probed() -> None:
-    script = Script(ProbeConfig(enabled=False), neighbors=[1], lost=[9])
-    script.publish()
-    assert script.probes(300.0) == []
-
-
 @pytest.mark.parametrize(
     ("age", "is_told"), [(2.999, False), (3.0, True), (79.999, True), (80.0, False), (80.001, False)]
 )

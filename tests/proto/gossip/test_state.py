@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from gossip_script import OTHER_TOPIC, TOPIC, digest, message_id, of_type, peer_id, peers, sent_to
 from kukuri_sidecar.errors import LocalProtocolError
 from kukuri_sidecar.proto.core import Core
-from kukuri_sidecar.proto.gossip.config import UPSTREAM, BroadcastConfig, GossipCoreConfig
+from kukuri_sidecar.proto.gossip.config import BroadcastConfig, GossipCoreConfig
 from kukuri_sidecar.proto.gossip.events import (
     Broadcast,
     ClosePeer,
@@ -481,12 +481,6 @@ def check_topic(core: GossipCore, topic: TopicId, config: GossipCoreConfig) -> N
 def test_any_history_keeps_the_invariants(history: list[tuple[GossipInput, float, bool]]) -> None:
     """Views stay within capacity and exclude us, neighbors are reported exactly, deadlines are later."""
     replay(history, GossipCoreConfig())
-
-
-@given(history=some_history)
-@settings(max_examples=50, deadline=None)
-def test_upstreams_policy_keeps_the_invariants_too(history: list[tuple[GossipInput, float, bool]]) -> None:
-    replay(history, UPSTREAM)
 
 
 @given(history=some_history)

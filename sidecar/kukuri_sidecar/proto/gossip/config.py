@@ -1,7 +1,7 @@
 """Parameters of the gossip protocols, each with the origin of its default.
 
 The defaults are wire-compatible with iroh-gossip v0.101.0 and outperform its parameters in simulations
-(``tests/sim``). ``UPSTREAM`` holds iroh-gossip's parameters, for comparison.
+(``tests/sim``).
 """
 
 from __future__ import annotations
@@ -31,8 +31,6 @@ class MembershipConfig(Struct, frozen=True):
     shuffle_interval_s: float = 60.0  # Time between two Shuffles, as in iroh-gossip.
     request_timeout_s: float = 0.5  # How long a Neighbor request waits for its answer, as in iroh-gossip.
 
-    # Send Neighbor requests for all free neighbor slots at once, whereas iroh-gossip sends one at a time.
-    parallel_requests: bool = True
     # We try to fill a free neighbor slot after this delay. Further attempts back off exponentially.
     first_refill_s: float = 0.1
     # Maximum delay between attempts to fill free neighbor slots. iroh-gossip has no such timer and retries
@@ -41,12 +39,6 @@ class MembershipConfig(Struct, frozen=True):
     # Shuffle interval just after we join a topic or lose a neighbor. It doubles after each Shuffle. Once the
     # active view is full, ``shuffle_interval_s`` applies instead.
     first_shuffle_s: float = 1.0
-    # Rejoin a topic with a Neighbor message instead of a Join. A Join would mark us as a newcomer, and peers
-    # would not offer us the messages that we missed.
-    return_as_member: bool = True
-    # Imitate a quirk of iroh-gossip, for simulations. When iroh-gossip accepts a neighbor, it counts its own
-    # reply as a pending request. That request blocks a neighbor slot.
-    answers_stay_pending: bool = False
     # We remember this many peers that we refused as neighbors. They are all looking for a neighbor, so we
     # introduce them to each other.
     max_seekers: int = 8
@@ -92,12 +84,9 @@ class MembershipConfig(Struct, frozen=True):
 class BroadcastConfig(Struct, frozen=True):
     """PlumTree parameters. Compare iroh-gossip src/proto/plumtree.rs:291-334."""
 
-    # Adapt the two Graft timeouts below to the measured delay between an IHave and its payload.
-    adaptive_graft: bool = True
     # Initial wait between an IHave and our Graft; iroh-gossip always waits 0.08 s.
     graft_timeout_s: float = 0.3
-    # Delay before we retry an unanswered Graft with another peer; iroh-gossip waits 0.04 s. If
-    # ``adaptive_graft`` is set, the delay starts at this value and adapts to the network.
+    # Initial delay before we retry an unanswered Graft with another peer; iroh-gossip always waits 0.04 s.
     graft_retry_s: float = 0.15
     # The Graft timeout never drops below this value, which is enough for a local network.
     min_graft_timeout_s: float = 0.02
@@ -124,11 +113,6 @@ class BroadcastConfig(Struct, frozen=True):
     # Replaces ``steer_s`` while we flood messages to all neighbors, as we do under light traffic. Flooding
     # does not use the broadcast tree, so the tree needs fewer updates.
     calm_steer_s: float = 5.0
-    # Make a lazy neighbor eager when it delivers a new payload. The PlumTree paper does this; iroh-gossip
-    # does not.
-    adopt_deliverer: bool = True
-    # Do not send a payload to a peer that announced it to us; iroh-gossip sends it anyway.
-    spare_holders: bool = True
     # A lazy neighbor replaces an eager neighbor if its path from the publisher is this many hops shorter.
     # iroh-gossip uses 7, but 2 did best in simulations.
     optimize_hops: int = 2
@@ -172,7 +156,6 @@ class BroadcastConfig(Struct, frozen=True):
 class ProbeConfig(Struct, frozen=True):
     """Parameters for detecting network partitions of a topic. The defaults were chosen by simulation."""
 
-    enabled: bool = True
     interval_s: float = 20.0
     # We suspect a partition if a peer lacks a message that we have seen. The message must be at least this
     # old, so that it has had time to reach every connected member.
@@ -208,34 +191,3 @@ class GossipCoreConfig(Struct, frozen=True):
     def __post_init__(self) -> None:
         if self.max_message_bytes < MIN_MAX_MESSAGE_BYTES:
             raise LocalProtocolError(f"max_message_bytes is below {MIN_MAX_MESSAGE_BYTES}")
-
-
-UPSTREAM = GossipCoreConfig(
-    membership=MembershipConfig(
-        parallel_requests=False,
-        first_refill_s=float("inf"),
-        first_shuffle_s=float("inf"),
-        return_as_member=False,
-        answers_stay_pending=True,
-        max_seekers=0,
-        protected=0,
-        max_reserve=0,
-        max_pending=1_000,
-        max_passive_per_source=30,
-        high_requests_burst=1_000,
-    ),
-    broadcast=BroadcastConfig(
-        adaptive_graft=False,
-        graft_timeout_s=0.08,
-        graft_retry_s=0.04,
-        cut_s=0.0,
-        steer_s=0.0,
-        adopt_deliverer=False,
-        spare_holders=False,
-        max_offered=0,
-        optimize_hops=7,
-        optimize_after=1,
-    ),
-    probe=ProbeConfig(enabled=False),
-)
-"""Parameters that imitate iroh-gossip v0.101.0 in simulations. Fields not set here keep our defaults."""

@@ -46,7 +46,7 @@ class GraftTiming:
     @property
     def timeout_s(self) -> float:
         """How long to wait for an announced payload before requesting it with a Graft."""
-        if self._late < RARE and self._config.adaptive_graft:
+        if self._late < RARE:
             return self._config.min_graft_timeout_s
         return self._patience_s
 
@@ -81,8 +81,6 @@ class GraftTiming:
 
     def add(self, delay_s: float) -> None:
         """Record one sample of the delay between an IHave and the arrival of its payload."""
-        if not self._config.adaptive_graft:
-            return
         if len(self._samples) < SAMPLES:
             self._samples.append(delay_s)
         else:

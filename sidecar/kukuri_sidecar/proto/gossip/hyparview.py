@@ -153,8 +153,7 @@ class HyParView:
         newly = []
         for peer in dict.fromkeys(p for p in peers if self.is_eligible(p) and p not in self.active):
             self.hold(peer, now, out, is_choice=True)
-            returns = self._is_member and self._config.return_as_member
-            if not (returns and self._request(peer, Priority.HIGH, now, out, is_choice=True)):
+            if not (self._is_member and self._request(peer, Priority.HIGH, now, out, is_choice=True)):
                 newly.append(peer)
         if newly:
             out.append(Send(tuple(newly), self._topic_id, Join(self.own_data)))
@@ -398,7 +397,7 @@ class HyParView:
         for peer, data in nodes:
             self._add_passive(peer, data, sender, out)
         was_asked = sender in self._pending or sender in self.active
-        if was_asked and nodes and nodes[0].endpoint_id in self.passive and self._config.max_seekers:
+        if was_asked and nodes and nodes[0].endpoint_id in self.passive:
             self.passive.tips[nodes[0].endpoint_id] = None
         self._refill(now, out)
 
@@ -521,22 +520,19 @@ class HyParView:
 
     def _refill(self, now: float, out: list[GossipEffect], skip: EndpointId | None = None) -> None:
         """Send Neighbor requests to passive peers to fill the active view (HyParView paper, p. 7)."""
-        waiting = sum(
-            1 for peer in self._pending if peer not in self.active or self._config.answers_stay_pending
-        )
+        waiting = sum(1 for peer in self._pending if peer not in self.active)
         free = self._config.active_view - len(self.active) - waiting
         if free <= 0:
             return
-        if self._config.max_reserve and all(peer in self._pending for peer in self.passive):
+        if all(peer in self._pending for peer in self.passive):
             self.passive.take_reserve(lambda peer: self.is_eligible(peer) and peer not in self.active)
-        count = free if self._config.parallel_requests else 1
-        chosen = self._ask_first(now, skip)[:count]
+        chosen = self._ask_first(now, skip)[:free]
         candidates = [
             p
             for p in self.passive
             if p not in self._pending and p not in self.passive.refused and p != skip and p not in chosen
         ]
-        chosen += sample(self._rng, candidates, count - len(chosen))
+        chosen += sample(self._rng, candidates, free - len(chosen))
         for i, peer in enumerate(chosen):
             priority = Priority.LOW if self.active or i else Priority.HIGH
             self.passive.tips.pop(peer, None)
@@ -593,8 +589,6 @@ class HyParView:
         if len(self._pending) >= self._config.max_pending:
             return False
         deadline = now + self._config.request_timeout_s
-        if self._config.answers_stay_pending and not is_choice:
-            deadline = inf  # Imitate iroh-gossip, where only requests that refill the active view time out.
         self._pending[peer] = Request(deadline, is_choice)
         self.due = min(self.due, deadline)
         self._learn(peer, data, out)
@@ -602,16 +596,7 @@ class HyParView:
         return True
 
     def _answer(self, peer: EndpointId, priority: Priority, now: float, out: list[GossipEffect]) -> None:
-        """Send a Neighbor message to tell ``peer`` that we accepted it.
-
-        For simulations, ``answers_stay_pending`` imitates a quirk of iroh-gossip. An iroh-gossip node treats
-        its own reply as a pending request and reserves a neighbor slot for it. The wasted slots cost that
-        node about 10 % of its neighbors.
-        """
-        if self._config.answers_stay_pending:
-            if peer in self._pending:
-                return
-            self._pending[peer] = Request(inf, is_choice=False)
+        """Send a Neighbor message to tell ``peer`` that we accepted it."""
         self._answered.pop(peer, None)
         self._answered[peer] = now
         if len(self._answered) > self._config.max_peer_buckets:

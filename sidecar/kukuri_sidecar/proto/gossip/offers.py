@@ -21,8 +21,7 @@ class Offers(dict[EndpointId, float]):
     """Filters out IHaves for messages that were published before we joined the topic.
 
     A new neighbor announces its cached messages, which are up to ``past_s`` seconds old. Once we have been in
-    the topic that long, no cached message predates our join and the filter switches off. ``past_s=0``
-    disables the filter.
+    the topic that long, no cached message predates our join and the filter switches off.
 
     The dict maps each new neighbor to the time at which we stop filtering its IHaves.
     """

@@ -121,7 +121,7 @@ class PlumTree:
         self.lazy: dict[EndpointId, None] = {}
         self.seen = SeenIds(config.seen_s)
         self.timing = GraftTiming(config)
-        self._offers = Offers(config.cache_s if config.max_offered else 0.0)
+        self._offers = Offers(config.cache_s)
         self._cached = TopicPayloads()
         # Cache of forwarding targets. Key: a payload's sender, or None for our own payloads. Value: the eager
         # and the lazy neighbors, without that sender.
@@ -275,7 +275,7 @@ class PlumTree:
         if hops is not None:
             self.seen.add(digest, now)
             self._steer(message_id, content, now)
-            if sender in self.lazy and self._config.adopt_deliverer:
+            if sender in self.lazy:
                 self._adopt(sender, message, out)
             onward = Gossip(message_id, content, hops + 1 if hops < MAX_ROUND else hops, tree)
             missing = self._missing.get(message_id)
@@ -283,7 +283,7 @@ class PlumTree:
                 self._payloads.put(self._cached, onward, now)
                 receivers = self._targets.get(sender)
                 eager, lazy = self._receivers(sender) if receivers is None else receivers
-                if missing is not None and self._config.spare_holders:
+                if missing is not None:
                     eager = tuple(peer for peer in eager if peer not in missing.sources)
                     lazy = tuple(peer for peer in lazy if peer not in missing.sources)
                 self._spread(onward, eager, lazy, now, out)
@@ -515,7 +515,7 @@ class PlumTree:
         # Give the eager neighbors time to push the payload before we send a Graft. Without eager neighbors,
         # skip the wait. Just after losing an eager neighbor, shorten the wait.
         wait_s = self.timing.timeout_s
-        if config.adaptive_graft and not self.eager:
+        if not self.eager:
             wait_s = 0.0
         elif now < self._cut_until:
             wait_s = min(wait_s, config.cut_graft_timeout_s)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
-from math import inf
 
 from msgspec import Struct
 
@@ -85,8 +84,8 @@ class Probe:
         self._quiet_at = now
         self._has_network_changed = False
         # The earliest time for the next call to ``note_message``. Calls are limited to one per second.
-        self.note_at = 0.0 if config.enabled else inf
-        self.due = now + self._wait(config.interval_s) if config.enabled else inf
+        self.note_at = 0.0
+        self.due = now + self._wait(config.interval_s)
 
     # --- remembering messages and peers, to detect network partitions later ------------------------------
 
@@ -127,14 +126,12 @@ class Probe:
 
     def lonely(self, now: float) -> None:
         """Try to rejoin the topic within one second, because we have lost our last neighbor."""
-        if self._config.enabled:
-            self.due = min(self.due, now + 1.0)
+        self.due = min(self.due, now + 1.0)
 
     def network_changed(self, now: float) -> None:
         """Check within one second whether the network change has cut us off from other topic members."""
-        if self._config.enabled:
-            self._has_network_changed = True
-            self.due = min(self.due, now + 1.0)
+        self._has_network_changed = True
+        self.due = min(self.due, now + 1.0)
 
     def grafted(
         self, sender: EndpointId, message_id: MessageId | None, membership: HyParView, now: float
