@@ -30,8 +30,8 @@ if aioquic.__version__ != TESTED_AIOQUIC:
     raise ImportError(
         f"kukuri-sidecar overrides private methods of aioquic {TESTED_AIOQUIC}, and {aioquic.__version__} is "
         f"installed. Install aioquic=={TESTED_AIOQUIC}. To move to another release: run tests/proto/quic and "
-        "tests/interop with it, review what proto/quic/library.py lists, then change TESTED_AIOQUIC and the "
-        "dependency in pyproject.toml."
+        "tests/interop with it, review what tests/aioquic_reviewed.py lists, then change TESTED_AIOQUIC and "
+        "the dependency in pyproject.toml."
     )
 
 # Import aioquic with stubs for its X.509 dependencies, which raw public keys (rpk.py) do not need. This is

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hmac
 import ipaddress
+import logging
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 from typing import TYPE_CHECKING
@@ -23,7 +24,6 @@ from kukuri_sidecar.proto.quic.connection import KEEP_ALIVE_JITTER, ConnectionCo
 from kukuri_sidecar.proto.quic.counters import QuicCounters
 from kukuri_sidecar.proto.quic.events import Closed, DialFailed, LossKind, QuicEvent
 from kukuri_sidecar.proto.quic.fast_send import FastConnection
-from kukuri_sidecar.proto.quic.library import silence_library_log
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.multipath import MultipathConnection
 from kukuri_sidecar.proto.quic.paths import VIRTUAL, Address, Datagram, DialPaths
@@ -56,7 +56,8 @@ class EndpointCore:
         counters: QuicCounters | None = None,
     ) -> None:
         """Create an endpoint that accepts the protocols in ``alpns``; an empty list refuses all clients."""
-        silence_library_log()
+        # aioquic logs several lines per packet, some with peer-controlled text.
+        logging.getLogger("quic").disabled = True
         congestion.register()
         self.counters = QuicCounters() if counters is None else counters
         # Ordered set of all connections that are handshaking or established.

@@ -1,13 +1,12 @@
 """Source hashes of the aioquic internals that we depend on.
 
-After an aioquic upgrade, ``changed_sources`` lists the methods that changed and need review. Only tests run
-this check: it would add 12 ms to start-up, and the frozen executable has no source code to hash.
+After an aioquic upgrade, ``changed_sources`` lists the methods that changed and need review.
 """
 
 from __future__ import annotations
 
 import hashlib
-import logging
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -154,12 +153,7 @@ _CLASSES: tuple[type, ...] = (
 
 
 def source_digest(name: str) -> str:
-    """Return a truncated SHA-256 of the source of the aioquic method ``name`` (``Class.method``).
-
-    Raises OSError in the frozen executable, which contains no source code.
-    """
-    import inspect  # Imported here because the import takes 10 ms and only tests need it.
-
+    """Return a truncated SHA-256 of the source of the aioquic method ``name`` (``Class.method``)."""
     class_name, function_name = name.split(".")
     owner = next(c for c in _CLASSES if c.__name__ == class_name)
     # Typed Any because the methods have different signatures.
@@ -170,11 +164,3 @@ def source_digest(name: str) -> str:
 def changed_sources() -> list[str]:
     """Return the names of the aioquic methods whose source no longer matches the recorded hash."""
     return [name for name, digest in REVIEWED.items() if source_digest(name) != digest]
-
-
-def silence_library_log() -> None:
-    """Disable aioquic's logger, which writes several lines per packet and may log peer-controlled text.
-
-    The endpoint's events already report what happens to each connection.
-    """
-    logging.getLogger("quic").disabled = True
