@@ -35,7 +35,6 @@ from kukuri_sidecar.proto.dht.events import (
     OtherFamilyHeard,
     Policy,
     ProbeConnectivity,
-    PublicAddressSeen,
     PublicAddressVoted,
     PutImmutable,
     PutMutable,
@@ -258,16 +257,9 @@ def test_an_id_that_fits_stays(rng: Random) -> None:
     assert core.told(NodeIdChanged) == []
 
 
-def test_an_address_that_is_known_for_certain_needs_no_vote() -> None:
-    core = Wired(node_id=node_id_of(12_345)).quiet()
-    core.do(PublicAddressSeen(US))
-    assert core.told(PublicAddressVoted) == [PublicAddressVoted(US.host, US.port)]
-    assert len(core.told(NodeIdChanged)) == 1
-
-
 def test_strangers_make_a_server_and_a_move_unmakes_it() -> None:
     core = Wired(mode="auto").quiet()
-    core.do(PublicAddressSeen(US))
+    hear_ip(core, US, range(20, 23))
     core.told(NodeIdChanged)
     core.quiet()
     for i in range(3):
@@ -277,7 +269,7 @@ def test_strangers_make_a_server_and_a_move_unmakes_it() -> None:
     core.ask(addr(9), node_id_of(9), krpc.Ping())
     assert core.told(ModeChanged) == [ModeChanged(True)]
     assert core.answers()
-    core.do(PublicAddressSeen(SocketAddr("203.0.113.200", 1)))
+    hear_ip(core, SocketAddr("203.0.113.200", 1), range(20, 23))
     assert core.told(ModeChanged) == [ModeChanged(False)]
 
 
@@ -345,7 +337,6 @@ commands = st.one_of(
 controls = st.one_of(
     st.builds(Cancel, lookup_ids),
     st.builds(AddNodes, st.lists(senders, max_size=3).map(tuple), st.booleans()),
-    st.builds(PublicAddressSeen, st.sampled_from([US, addr(1), SocketAddr("10.0.0.1", 5)])),
     st.just(InterfacesChanged()),
     st.just(ProbeConnectivity()),
     st.builds(

@@ -155,14 +155,6 @@ def test_votes_are_bounded(voters: int) -> None:
     assert len(vote) == min(voters, MAX_VOTES)
 
 
-def test_who_knows_for_certain_settles_it_until_the_network_disagrees() -> None:
-    vote = AddressVote()
-    vote.settle(US)
-    assert (vote.host, vote.port) == US
-    assert [vote.vote(addr(i), OTHER) for i in range(3)] == [False, False, True]
-    assert vote.host == OTHER.host
-
-
 # --- closest_cache ------------------------------------------------------------------------------------------
 
 

@@ -47,11 +47,3 @@ class AddressVote:
             port, agreeing = ports.most_common(1)[0]
             self.host, self.port = host, port if agreeing >= MIN_VOTES and 2 * agreeing > votes else None
         return before != (self.host, self.port)
-
-    def settle(self, addr: SocketAddr) -> None:
-        """Adopt ``addr``, which was confirmed outside the DHT, as our public address.
-
-        The address can change again if enough DHT nodes later report a different one.
-        """
-        self._votes.clear()
-        self.host, self.port = addr

@@ -37,7 +37,6 @@ from kukuri_sidecar.proto.dht.events import (
     OtherFamilyHeard,
     Policy,
     ProbeConnectivity,
-    PublicAddressSeen,
     PublicAddressVoted,
     PutImmutable,
     PutMutable,
@@ -184,9 +183,6 @@ class Engine:
                 self._client.cancel(lookup, now)
             case AddNodes(addrs, are_bootstrap):
                 self._add_nodes(addrs, are_bootstrap, now)
-            case PublicAddressSeen(addr):
-                self._vote.settle(addr)
-                self._moved(now)
             case InterfacesChanged():
                 self._network_changed(now)
             case ProbeConnectivity():

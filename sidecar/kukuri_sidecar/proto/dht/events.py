@@ -168,12 +168,6 @@ class AddNodes(Struct, frozen=True):
     """If True, ``addrs`` replaces our list of bootstrap nodes."""
 
 
-class PublicAddressSeen(Struct, frozen=True):
-    """Our public address was confirmed outside the DHT. It replaces the address that DHT nodes reported."""
-
-    addr: SocketAddr
-
-
 class InterfacesChanged(Struct, frozen=True):
     """This machine's network interfaces changed, so the node must measure RTT and public address afresh."""
 
@@ -193,9 +187,7 @@ Command: TypeAlias = (
 )
 """The inputs that start a look-up."""
 
-Control: TypeAlias = (
-    Cancel | AddNodes | PublicAddressSeen | InterfacesChanged | ProbeConnectivity | Reconfigure
-)
+Control: TypeAlias = Cancel | AddNodes | InterfacesChanged | ProbeConnectivity | Reconfigure
 
 DhtInput: TypeAlias = Datagram | Command | Control
 

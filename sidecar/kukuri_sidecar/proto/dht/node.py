@@ -27,7 +27,6 @@ from kukuri_sidecar.proto.dht.events import (
     DhtInput,
     InterfacesChanged,
     ProbeConnectivity,
-    PublicAddressSeen,
     Reconfigure,
     SendDatagram,
 )
@@ -76,14 +75,7 @@ class DhtCore:
                     self._engine.counters.malformed += 1
                     return []
                 return _encoded(self._engine.receive(sender, message, len(data), now))
-            case (
-                Cancel()
-                | AddNodes()
-                | PublicAddressSeen()
-                | InterfacesChanged()
-                | ProbeConnectivity()
-                | Reconfigure()
-            ):
+            case Cancel() | AddNodes() | InterfacesChanged() | ProbeConnectivity() | Reconfigure():
                 return _encoded(self._engine.control(event, now))
             case _:
                 return _encoded(self._engine.command(event, now))
