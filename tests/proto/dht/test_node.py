@@ -269,6 +269,7 @@ def test_strangers_make_a_server_and_a_move_unmakes_it() -> None:
     core.ask(addr(9), node_id_of(9), krpc.Ping())
     assert core.told(ModeChanged) == [ModeChanged(True)]
     assert core.answers()
+    core.queries()  # those of its upkeep
     hear_ip(core, SocketAddr("203.0.113.200", 1), range(20, 23))
     assert core.told(ModeChanged) == [ModeChanged(False)]
 
