@@ -106,7 +106,7 @@ class ConnectionCore:
 
     def __init__(
         self,
-        table: Table,
+        table: Table[ConnectionCore],
         quic: MultipathConnection,
         *,
         deadline: float,
@@ -129,7 +129,7 @@ class ConnectionCore:
         self._shown_address: Address | None = None
         self._failure: SidecarError | None = None
         # Events held back until the handshake is confirmed. Flow control limits their total size.
-        self._held: list[QuicEvent] = []
+        self._held: list[QuicEvent[ConnectionCore]] = []
         self._local_close: ConnectionLost | None = None
         self._is_broken = False
         self._is_given_up = False

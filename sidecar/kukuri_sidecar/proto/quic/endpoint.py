@@ -70,7 +70,7 @@ class EndpointCore:
         self._reset_key = hmac.digest(secret.seed, RESET_KEY_LABEL, "sha256")
         self._farewells: dict[int, ClosedConnection] = {}
         self._farewell_serial = 0
-        self._events: list[QuicEvent] = []
+        self._events: list[QuicEvent[ConnectionCore]] = []
         self._table = Table(limits, rng, self.counters, self._events, {}, {})
         self._admission = HandshakeAdmission(limits, self._reset_key, rng, self.counters)
         self._server = rpk.configuration(secret, self._alpns, limits, is_client=False)
@@ -219,7 +219,7 @@ class EndpointCore:
             **self._admission.fill(),
         }
 
-    def take_events(self) -> list[QuicEvent]:
+    def take_events(self) -> list[QuicEvent[ConnectionCore]]:
         """Return the queued events in order, and clear the queue."""
         events = self._events[:]
         self._events.clear()

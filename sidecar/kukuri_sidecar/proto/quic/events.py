@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING
+from typing import Generic, TypeVar
 
 from msgspec import Struct
 
 from kukuri_sidecar.errors import SidecarError
 
-if TYPE_CHECKING:
-    from kukuri_sidecar.proto.quic.connection import ConnectionCore
+# The type of a connection: ``ConnectionCore``, whose module imports this one.
+C = TypeVar("C")
 
 
 class LossKind(StrEnum):
@@ -35,91 +35,91 @@ class ConnectionLost(Struct, frozen=True):
     is_transport: bool = False
 
 
-class Established(Struct, frozen=True):
+class Established(Struct, Generic[C], frozen=True):
     """The connection is established and the peer's key is proven, after a dial or an inbound handshake."""
 
-    connection: ConnectionCore
+    connection: C
 
 
-class DialFailed(Struct, frozen=True):
+class DialFailed(Struct, Generic[C], frozen=True):
     """A dial failed; ``error`` is the exception to raise to whoever started the dial."""
 
-    connection: ConnectionCore
+    connection: C
     error: SidecarError
 
 
-class StreamData(Struct):
+class StreamData(Struct, Generic[C]):
     """In-order data arrived on a stream; ``end`` is true if the stream ends with it (FIN).
 
     Call the connection's ``consume`` after processing the data, to grant the peer new flow control credit.
     """
 
-    connection: ConnectionCore
+    connection: C
     stream_id: int
     data: bytes
     end: bool
 
 
-class StreamReset(Struct, frozen=True):
+class StreamReset(Struct, Generic[C], frozen=True):
     """The peer sent RESET_STREAM.
 
     The stream's flow control credit is already released. Do not release it again with ``connection.consume``.
     """
 
-    connection: ConnectionCore
+    connection: C
     stream_id: int
     code: int
 
 
-class StreamStopped(Struct, frozen=True):
+class StreamStopped(Struct, Generic[C], frozen=True):
     """The peer does not want our data (STOP_SENDING); our sending side has ended."""
 
-    connection: ConnectionCore
+    connection: C
     stream_id: int
     code: int
 
 
-class Progressed(Struct, frozen=True):
+class Progressed(Struct, Generic[C], frozen=True):
     """The peer acknowledged packets, so the send buffers of the streams may have room again."""
 
-    connection: ConnectionCore
+    connection: C
 
 
-class Moved(Struct, frozen=True):
+class Moved(Struct, Generic[C], frozen=True):
     """The connection has migrated to a different remote address."""
 
-    connection: ConnectionCore
+    connection: C
 
 
-class AddressesAnnounced(Struct, frozen=True):
+class AddressesAnnounced(Struct, Generic[C], frozen=True):
     """An iroh node that we dialled has announced another address at which it may be reachable."""
 
-    connection: ConnectionCore
+    connection: C
 
 
-class NoteReceived(Struct, frozen=True):
+class NoteReceived(Struct, Generic[C], frozen=True):
     """The peer sent an unreliable DATAGRAM frame of up to ``MAX_NOTE_BYTES``."""
 
-    connection: ConnectionCore
+    connection: C
     data: bytes
 
 
-class Closed(Struct, frozen=True):
+class Closed(Struct, Generic[C], frozen=True):
     """An established connection has ended. No further events follow for this connection."""
 
-    connection: ConnectionCore
+    connection: C
     lost: ConnectionLost
 
 
 QuicEvent = (
-    Established
-    | DialFailed
-    | StreamData
-    | StreamReset
-    | StreamStopped
-    | Progressed
-    | Moved
-    | AddressesAnnounced
-    | NoteReceived
-    | Closed
+    Established[C]
+    | DialFailed[C]
+    | StreamData[C]
+    | StreamReset[C]
+    | StreamStopped[C]
+    | Progressed[C]
+    | Moved[C]
+    | AddressesAnnounced[C]
+    | NoteReceived[C]
+    | Closed[C]
 )

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Generic
 
 from msgspec import Struct, field
 
 from kukuri_sidecar.errors import LimitReached
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.quic.counters import QuicCounters
-from kukuri_sidecar.proto.quic.events import QuicEvent
+from kukuri_sidecar.proto.quic.events import C, QuicEvent
 from kukuri_sidecar.proto.quic.limits import QuicLimits
 from kukuri_sidecar.proto.quic.paths import Address, Datagram
-
-if TYPE_CHECKING:
-    from kukuri_sidecar.proto.quic.connection import ConnectionCore
 
 # Dials in progress may reserve up to ``max_connections // SLOTS_PER_DIAL`` connection slots.
 SLOTS_PER_DIAL = 5
@@ -27,19 +24,19 @@ def too_many_connections(limits: QuicLimits) -> LimitReached:
     )
 
 
-class Table(Struct):
+class Table(Struct, Generic[C]):
     """The limits, counters, event queue and lookup tables that all connections of an endpoint share."""
 
     limits: QuicLimits
     rng: Rng
     counters: QuicCounters
-    events: list[QuicEvent]
-    by_cid: dict[bytes, ConnectionCore | ClosedConnection]
+    events: list[QuicEvent[C]]
+    by_cid: dict[bytes, C | ClosedConnection]
     # Ordered set of the connections that may have data to send or a changed deadline.
-    dirty: dict[ConnectionCore, None]
+    dirty: dict[C, None]
     # Inbound handshakes in progress. Key: the connection. Value: the client's address.
-    half_open: dict[ConnectionCore, Address] = field(default_factory=dict)
-    dials: dict[ConnectionCore, None] = field(default_factory=dict)
+    half_open: dict[C, Address] = field(default_factory=dict)
+    dials: dict[C, None] = field(default_factory=dict)
     live: int = 0
 
     def has_room(self, *, inbound: bool) -> bool:
