@@ -438,7 +438,7 @@ class QuicEndpoint:
             self._carriers.hold(is_held=True)
         self._alarm.move(self._wakes_at())
 
-    def _dispatch(self, event: QuicEvent) -> None:
+    def _dispatch(self, event: QuicEvent[ConnectionCore]) -> None:
         core = event.connection
         connection = self._connections.get(core)
         if connection is not None:
