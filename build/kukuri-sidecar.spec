@@ -25,6 +25,8 @@ analysis = Analysis(
     excludes=[
         # left_out.py replaces these
         "OpenSSL", "attr", "attrs", "cryptography.x509", "http.server", "jsonschema", "referencing", "service_identity",
+        # dnspython's optional features, which net/dns_library.py switches off
+        "dns._features", "dns._trio_backend", "dns.quic._asyncio", "dns.quic._common", "dns.quic._sync", "dns.quic._trio",
         "multiprocessing",  # PyInstaller would import it at every start
         "_hashlib", "_uuid",  # hashlib and uuid then use Python's own code, which needs less memory
         "importlib.metadata",  # finds plugins, which a frozen program cannot have

@@ -13,8 +13,7 @@ from kukuri_sidecar.wire.addr import HostPort, SocketAddr
 from kukuri_sidecar.wire.base_n import decode_base32, decode_zbase32
 from kukuri_sidecar.wire.capabilities import decode_capabilities
 from kukuri_sidecar.wire.compact import NODE6_BYTES, NODE_BYTES, decode_nodes, decode_peer
-from kukuri_sidecar.wire.dns_message import decode_message
-from kukuri_sidecar.wire.dns_query import decode_question
+from kukuri_sidecar.wire.dns_message import bound_message, decode_message
 from kukuri_sidecar.wire.endpoint_info import parse_packet
 from kukuri_sidecar.wire.envelope import parse_envelope
 from kukuri_sidecar.wire.gossip_messages import FrameReader, decode, decode_with_trailer
@@ -84,7 +83,7 @@ BYTES: dict[str, Callable[[bytes], object]] = {
     "compact_nodes": lambda data: decode_nodes(data, NODE_BYTES),
     "compact_nodes6": lambda data: decode_nodes(data, NODE6_BYTES),
     "dns": decode_message,
-    "dns_question": decode_question,
+    "dns_bound": bound_message,
     "endpoint_info": _endpoint_info,
     "pkarr": decode_signed_packet,
     "pkarr_relay": lambda data: decode_relay_payload(ENDPOINT_ID, data),

@@ -11,6 +11,7 @@ from aioquic import tls
 from aioquic.buffer import Buffer
 
 from decoders import BYTES, TEXT, slot
+from dns_queries import encode_question
 from fuzz.parsers import PARSERS, sealed_roster
 from fuzz.script import written
 from kukuri_sidecar.errors import DecodeError
@@ -18,7 +19,6 @@ from kukuri_sidecar.rpc.methods import METHODS
 from kukuri_sidecar.wire import delivery, direct
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.base_n import encode_zbase32
-from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.hello_message import DuplicateIdStatus, HelloAnswer, encode_hello
 from kukuri_sidecar.wire.history import HistoryPage, HistoryRequest, encode_history, position_at
@@ -110,7 +110,7 @@ SEEDS = {
     "roster_plaintext": [SECRET.endpoint_id, SECRET.endpoint_id * 5],
     "text_relay_url": [b"https://user@R.example.:443/a/%2e./b c?d#e", b"http://[fe80::1%25a]:3340/"],
     "whereabouts": [encode_whereabouts(HolePunchMessage(1, True, None, (SocketAddr("192.0.2.1", 1),)))],
-    "dns_question": [encode_question("_iroh.key.example", 1)],
+    "dns_bound": [encode_question("_iroh.key.example", 1)],
     "tracker_record": [_RECORD],
     "tracker_sealed": [seal_record(slot(), _RECORD, bytes(96))],
     "rpc_line": [REQUEST % method.encode() for method in METHODS],

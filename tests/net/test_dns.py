@@ -23,10 +23,11 @@ from kukuri_sidecar.net import dns as client
 from kukuri_sidecar.net import hosts
 from kukuri_sidecar.net import name_servers as resolv_conf
 from kukuri_sidecar.net.dns import look_up_txt
-from kukuri_sidecar.net.name_servers import MAX_SERVERS, name_servers, system_servers
+from kukuri_sidecar.net.name_servers import MAX_SERVERS, system_servers
 from kukuri_sidecar.net.udp import Address
 from kukuri_sidecar.proto.tally import Tally
 from kukuri_sidecar.wire.addr import HostPort
+from kukuri_sidecar.wire.dns_message import MAX_TXT_STRINGS
 
 pytestmark = pytest.mark.anyio
 
@@ -120,7 +121,11 @@ async def ask(*servers: Server, timeout_s: float = TIMEOUT_S, rng: Random | None
 
 
 async def test_an_answer_is_found() -> None:
-    async with serving(lambda question, _: found(question)) as server:
+    def answer(question: dns.message.Message, _: bool) -> bytes:
+        assert (question.flags, question.payload) == (dns.flags.RD, 1_232)
+        return found(question)
+
+    async with serving(answer) as server:
         assert await ask(server) == "addr=127.0.0.1:7"
         assert server.asked == ["udp"]
 
@@ -183,7 +188,7 @@ async def test_where_a_firewall_refuses_udp_tcp_is_taken_at_once(monkeypatch: py
             return super().send(*_)  # type: ignore[arg-type]
 
     async with serving(lambda question, _: found(question)) as server:
-        monkeypatch.setattr(client.socket, "socket", Walled)
+        monkeypatch.setattr(socket, "socket", Walled)
         assert await ask(server) == "addr=127.0.0.1:7"
         assert server.asked == ["tcp"]
 
@@ -209,7 +214,7 @@ async def test_windows_calls_a_refusal_a_reset(monkeypatch: pytest.MonkeyPatch) 
             raise ConnectionResetError(10054, "Eine vorhandene Verbindung wurde vom Remotehost geschlossen")
 
     async with serving(lambda question, _: found(question)) as server:
-        monkeypatch.setattr(client.socket, "socket", Windows)
+        monkeypatch.setattr(socket, "socket", Windows)
         with pytest.raises(DnsFailure) as caught:
             await ask(server)
         assert caught.value.details["reason"] == "Connection refused"
@@ -243,11 +248,68 @@ async def test_an_endless_answer_by_tcp_is_not_read() -> None:
             await ask(server)
 
 
-def test_name_servers_are_read_from_resolv_conf() -> None:
-    text = (
-        "# nameserver 9.9.9.9\nsearch example\nnameserver 10.0.0.1\nnameserver\n nameserver fe80::1%eth0 x\n"
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no such file")
+def test_bad_lines_of_resolv_conf_and_a_bad_host_name_cost_no_server(tmp_path, monkeypatch):
+    (tmp_path / "resolv.conf").write_bytes(
+        b"# nameserver 9.9.9.9 \xff\nsearch a..example\nnameserver 10.0.0.1\nnameserver\nnameserver nowhere\n"
+        b"nameserver https://dns.example/\noptions edns0 timeout:x\n nameserver fe80::1%eth0 x\n"
     )
-    assert name_servers(text) == ["10.0.0.1", "fe80::1%eth0"]
+    monkeypatch.setattr(resolv_conf, "RESOLV_CONF", tmp_path / "resolv.conf")
+    monkeypatch.setattr(socket, "gethostname", lambda: "a" * 64)
+    assert system_servers() == (("10.0.0.1", 53), ("fe80::1%eth0", 53))
+
+
+@pytest.mark.usefixtures("hasty")
+@pytest.mark.parametrize("by_tcp", [False, True])
+@pytest.mark.parametrize("over", [-1, 0, 1])
+async def test_the_bound_stands_before_dnspython(by_tcp, over):
+    def answer(question, is_tcp):
+        strings = '" "'.join("x" * (MAX_TXT_STRINGS + over))
+        return [found(question, strings), found(question)] if is_tcp == by_tcp else truncated(question)
+
+    async with serving(answer) as server:
+        if over <= 0:
+            assert await ask(server) == "x"
+        elif by_tcp:
+            with pytest.raises(DnsFailure, match="TXT strings do not fit"):
+                await ask(server)
+        else:
+            assert await ask(server) == "addr=127.0.0.1:7"
+
+
+LOOK_UP = """
+import random, sys, threading, anyio
+from kukuri_sidecar.rpc.node_task import load
+load()
+from kukuri_sidecar.net.dns import look_up_txt
+from kukuri_sidecar.proto.tally import Tally
+assert "dns" not in sys.modules
+on_loop, called = [], set()
+class Watch:
+    def find_spec(name, *_):
+        if name.startswith("dns") and threading.current_thread() is threading.main_thread():
+            on_loop.append(name)
+sys.meta_path.insert(0, Watch)
+sys.setprofile(lambda frame, *_: called.add((frame.f_globals.get("__name__"), frame.f_code.co_name)))
+servers = [("127.0.0.1", int(sys.argv[2]))]
+assert anyio.run(lambda: look_up_txt(sys.argv[1], servers, timeout_s=20, rng=random, tally=Tally())).records
+sys.setprofile(None)
+assert {("dns.asyncquery", "udp"), ("dns.asyncquery", "tcp"), ("dns.message", "from_wire")} <= called
+assert not on_loop, on_loop
+assert not {"trio", "aioquic.h3"} & set(sys.modules)
+"""
+
+
+async def test_dnspython_makes_the_lookup_and_is_loaded_for_it_in_a_thread():
+    def answer(question, by_tcp):
+        response = dns.message.from_wire(found(question))
+        response.answer.append(dns.rrset.from_text("a.", 30, "IN", "MX", "1 b."))
+        return response.to_wire() if by_tcp else truncated(question)
+
+    async with serving(answer) as server:
+        line = [sys.executable, "-c", LOOK_UP, NAME, str(server.address[1])]
+        done = await anyio.run_process(line, check=False)
+    assert done.returncode == 0, done.stderr.decode()
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="it has no such file")

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kukuri_sidecar.net import name_servers
+from kukuri_sidecar.net import dns_library, name_servers
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,6 @@ from kukuri_sidecar.net import name_servers
 def test_the_registry_counts_only_if_no_adapter_has_a_server(monkeypatch, adapters, registry, expected):
     monkeypatch.setattr(name_servers, "sys", SimpleNamespace(platform="win32"))
     monkeypatch.setattr("kukuri_sidecar.net.ip_helper.dns_servers", lambda: adapters)
-    monkeypatch.setattr(
-        "dns.win32util.get_dns_info", lambda: SimpleNamespace(nameservers=registry), raising=False
-    )
+    win32util = SimpleNamespace(get_dns_info=lambda: SimpleNamespace(nameservers=registry))
+    monkeypatch.setattr(dns_library.dns, "win32util", win32util, raising=False)
     assert name_servers.system_servers() == ((expected, 53),)

@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 import dht_strategies as ds
 import wire_strategies as ws
 from decoders import BYTES, TEXT, slot
+from dns_queries import encode_question
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire import bencode, hpke, krpc_encode
 from kukuri_sidecar.wire.base_n import encode_base32, encode_zbase32
 from kukuri_sidecar.wire.capabilities import Capability, encode_capabilities
 from kukuri_sidecar.wire.compact import encode_nodes, encode_peer
-from kukuri_sidecar.wire.dns_query import encode_question
 from kukuri_sidecar.wire.endpoint_info import EndpointData, sign_endpoint_data
 from kukuri_sidecar.wire.envelope import seal
 from kukuri_sidecar.wire.gossip_messages import decode, encode, stream_header
@@ -84,7 +84,7 @@ VALID: dict[str, st.SearchStrategy[bytes]] = {
     "compact_nodes": ds.nodes.map(encode_nodes),
     "compact_nodes6": ds.nodes6.map(encode_nodes),
     "dns": packets.map(lambda packet: packet.dns),
-    "dns_question": st.integers(0, 65_535).map(partial(encode_question, "_iroh.key.example")),
+    "dns_bound": st.integers(0, 65_535).map(partial(encode_question, "_iroh.key.example")),
     "endpoint_info": packets.map(lambda packet: packet.dns),
     "pkarr": packets.map(SignedPacket.to_bytes),
     "pkarr_relay": packets.map(SignedPacket.to_relay_payload),

@@ -19,6 +19,7 @@ from kukuri_sidecar.wire.dns_message import (
     MAX_TXT_STRINGS,
     DnsMessage,
     TxtRecord,
+    bound_message,
     decode_message,
     encode_answer,
 )
@@ -138,9 +139,11 @@ def test_limits(over: int, fits: bool) -> None:
     ):
         if fits:
             assert decode_message(data).records
+            assert dns.message.from_wire(bound_message(data)).answer
         else:
-            with pytest.raises(DecodeError):
-                decode_message(data)
+            for read in (decode_message, bound_message):
+                with pytest.raises(DecodeError):
+                    read(data)
 
 
 @pytest.mark.parametrize(
@@ -160,7 +163,7 @@ def test_what_dns_cannot_carry_is_our_bug(records: list[TxtRecord]) -> None:
 
 
 def test_a_bomb_costs_as_much_as_its_bytes() -> None:
-    """This message takes dnspython 305 ms: names of many labels, repeated by pointers."""
+    """Names of many labels, repeated by pointers."""
     labels = b"\x01a" * 120 + b"\x00"
     bomb = message(labels + TXT + (b"\xc0\x0c" + TXT) * 63, 64)
 
@@ -169,3 +172,24 @@ def test_a_bomb_costs_as_much_as_its_bytes() -> None:
             decode_message(bomb)
 
     assert 0 < calls_of(read) < 30 * len(bomb)
+
+
+@pytest.mark.parametrize(
+    ("type_", "class_"), [(2, 1), (16, 3), (4_000, 4_000), (41, 512), (250, 255), (1, 1)]
+)
+def test_dnspython_gets_only_the_records_that_we_use(type_, class_):
+    other = b"\0" + struct.pack(">HHIH", type_, class_, 30, 2) + b"\xc0\x0c"
+    parsed = dns.message.from_wire(bound_message(message(other + b"\x01a\0" + TXT, 2)))
+    assert [(one.rdtype, one.rdclass) for one in parsed.answer] == [(0, 0), (16, 1)]
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_all_sections_of_a_query_count(over):
+    query = struct.pack(">HHHHHH", 0, 0, 0, 0, 1, MAX_RECORDS - 1 + over) + (b"\0" + TXT) * (
+        MAX_RECORDS + over
+    )
+    if over <= 0:
+        assert bound_message(query) == query
+    else:
+        with pytest.raises(DecodeError, match="records"):
+            bound_message(query)

@@ -1,36 +1,26 @@
 """DNS client that, like iroh, sends staggered queries to all servers and uses the first answer.
 
-Each query has its own socket, so an attacker must guess both the source port and the query id to forge an
-answer. Answers are still treated as untrusted, and are parsed only by our own size-limited decoder.
+dnspython makes each query; the schedule is ours, because its resolver asks one server after the other. Each
+query has its own socket, so an attacker must guess both the source port and the query id to forge an answer.
 """
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Sequence
-from functools import partial
+from contextlib import suppress
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
 import anyio
-from anyio.streams.buffered import BufferedByteReceiveStream
+from anyio import to_thread
 
 from kukuri_sidecar.errors import DecodeError, DnsFailure
 from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.proto.tally import Tally
-from kukuri_sidecar.wire.dns_message import (
-    FLAG_RESPONSE,
-    FLAG_TRUNCATED,
-    MAX_MESSAGE_BYTES,
-    RCODE_MASK,
-    TYPE_A,
-    TYPE_AAAA,
-    TYPE_TXT,
-    DnsMessage,
-    decode_message,
-)
-from kukuri_sidecar.wire.dns_query import Rcode, encode_question
+from kukuri_sidecar.wire.dns_message import FLAG_RESPONSE, TYPE_A, TYPE_AAAA, TYPE_TXT, DnsMessage
 
 if TYPE_CHECKING:
+    from kukuri_sidecar.net.dns_exchange import Exchange
     from kukuri_sidecar.net.udp import Address
 
 # A lookup sends its queries this many seconds after it starts (iroh 1.4.1 address_lookup/dns.rs
@@ -41,7 +31,7 @@ JITTER = 0.2
 # Queries switch to TCP after this long without a UDP answer, because a firewall may block only UDP.
 TCP_FROM_S = 1.0
 
-_LENGTH_BYTES = 2  # over TCP, each DNS message has a length prefix (RFC 1035 section 4.2.2)
+_NO_ERROR, _NAME_ERROR, _REFUSED = 0, 3, 5  # response codes
 
 
 async def look_up_txt(
@@ -60,25 +50,40 @@ async def look_up_txt(
 
     If none of the ``servers`` works, the lookup is repeated with the ``fallback`` servers.
     """
+    await _load_library()
     look_up = await _LookUp(name, TYPE_TXT, servers, timeout_s, rng, tally).run()
     if fallback and not look_up.is_answered:
         second = await _LookUp(name, TYPE_TXT, fallback, timeout_s, rng, tally).run(until_first=True)
         if second.is_answered:
-            return second.found
+            return second.message()
     if look_up.found is None and look_up.failures:
         server, reason = next(iter(look_up.failures.items()))
         raise DnsFailure(f"DNS server {server} for {name}: {reason}", server=server, reason=reason)
-    return look_up.found
+    return look_up.message()
 
 
-async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float, rng: Rng) -> list[bytes]:
-    """Resolve ``name`` to packed IP addresses, IPv4 first. On timeout, return the addresses found so far."""
+async def look_up_ips(name: str, servers: Sequence[Address], *, timeout_s: float, rng: Rng) -> list[str]:
+    """Resolve ``name`` to IP addresses, IPv4 first. On timeout, return the addresses found so far."""
+    await _load_library()
     look_ups = [_LookUp(name, type_, servers, timeout_s, rng, Tally()) for type_ in (TYPE_A, TYPE_AAAA)]
     with anyio.move_on_after(timeout_s):
         async with anyio.create_task_group() as tasks:
             for look_up in look_ups:
                 tasks.start_soon(partial(look_up.run, until_first=True))
-    return [ip for look_up in look_ups if look_up.found for ip in look_up.found.ips]
+    return [ip for look_up in look_ups if look_up.found for ip in look_up.found.ips()]
+
+
+async def _load_library() -> None:
+    if not _exchange_class.cache_info().currsize:
+        await to_thread.run_sync(_exchange_class, abandon_on_cancel=True)
+
+
+@cache
+def _exchange_class() -> type[Exchange]:
+    """Import dnspython, which a node that never makes a lookup does without."""
+    from kukuri_sidecar.net.dns_exchange import Exchange
+
+    return Exchange
 
 
 class _LookUp:
@@ -95,7 +100,7 @@ class _LookUp:
         self._tally = tally
         self._has_udp = False
         self.is_answered = False  # True once any server has answered, even with "no such record"
-        self.found: DnsMessage | None = None
+        self.found: Exchange | None = None
         # Key: a server's IP address. Value: why the last query to that server failed.
         self.failures: dict[str, str] = {}
         # These servers gave a definitive negative answer and are not queried again.
@@ -111,6 +116,10 @@ class _LookUp:
                 tasks.start_soon(self._ask, index, start_s, tasks.cancel_scope, until_first)
         return self
 
+    def message(self) -> DnsMessage | None:
+        """Return the TXT records that were found, if any."""
+        return DnsMessage(0, FLAG_RESPONSE, self.found.texts()) if self.found else None
+
     async def _ask(
         self, index: int, start_s: float, everything: anyio.CancelScope, until_first: bool
     ) -> None:
@@ -121,7 +130,7 @@ class _LookUp:
             return
         try:
             with anyio.fail_after(self._timeout_s):
-                message = await self._exchange(server, by_tcp=start_s >= TCP_FROM_S and not self._has_udp)
+                exchange = await self._exchange(server, by_tcp=start_s >= TCP_FROM_S and not self._has_udp)
         except TimeoutError:
             self.failures[server[0]] = "timeout"
         except ConnectionError:  # this includes ECONNRESET, Windows' error for a closed UDP port
@@ -131,7 +140,7 @@ class _LookUp:
         except DecodeError as exc:
             self.failures[server[0]] = exc.reason
         else:
-            self._judge(server, message)
+            self._judge(server, exchange)
             is_enough = self.found or (until_first and self.is_answered)
             if is_enough or len(self._final) == len(set(self._servers)):
                 everything.cancel()
@@ -140,62 +149,25 @@ class _LookUp:
         else:
             self._tally.answered(server[0], anyio.current_time())
 
-    def _judge(self, server: Address, message: DnsMessage) -> None:
-        rcode = message.flags & RCODE_MASK
-        if rcode in (Rcode.NO_ERROR, Rcode.NAME_ERROR):
+    def _judge(self, server: Address, exchange: Exchange) -> None:
+        if exchange.rcode in (_NO_ERROR, _NAME_ERROR):
             self.failures.pop(server[0], None)
             self.is_answered = True
-            if message.records if self._type == TYPE_TXT else message.ips:
-                self.found = message
+            if exchange.texts() if self._type == TYPE_TXT else exchange.ips():
+                self.found = exchange
                 return
         else:
-            self.failures[server[0]] = f"rcode {rcode}"
-        if rcode in (Rcode.NO_ERROR, Rcode.NAME_ERROR, Rcode.REFUSED):
+            self.failures[server[0]] = f"rcode {exchange.rcode}"
+        if exchange.rcode in (_NO_ERROR, _NAME_ERROR, _REFUSED):
             self._final.add(server)
 
-    async def _exchange(self, server: Address, *, by_tcp: bool) -> DnsMessage:
-        id_ = self._rng.getrandbits(16)
-        question = encode_question(self._name, id_, self._type)
+    async def _exchange(self, server: Address, *, by_tcp: bool) -> Exchange:
+        exchange = _exchange_class()(self._name, self._type, self._rng.getrandbits(16), server, self._tally)
         if not by_tcp:
-            try:
-                message = await self._by_udp(server, question, id_)
-            except PermissionError:  # a local firewall blocks UDP, so fall back to TCP
-                pass
-            else:
+            with suppress(PermissionError):  # a local firewall blocks UDP, so fall back to TCP
+                is_whole = await exchange.by_udp()
                 self._has_udp = True
-                if not message.flags & FLAG_TRUNCATED:
-                    return message
-        message = await _by_tcp(server, question, self._tally)
-        if not self._answers(message, id_):
-            raise DecodeError("dns", 0, "the answer to another question")
-        return message
-
-    async def _by_udp(self, server: Address, question: bytes, id_: int) -> DnsMessage:
-        family = socket.AF_INET6 if ":" in server[0] else socket.AF_INET
-        with socket.socket(family, socket.SOCK_DGRAM) as udp:
-            udp.setblocking(False)
-            udp.connect(server)  # from now on the system drops datagrams from other senders
-            self._tally.asked()
-            udp.send(question)
-            while True:
-                await anyio.wait_readable(udp)
-                try:
-                    message = decode_message(udp.recv(MAX_MESSAGE_BYTES + 1))
-                except (DecodeError, BlockingIOError):
-                    continue  # a malformed datagram may be forged, so keep waiting for the real answer
-                if self._answers(message, id_):
-                    return message
-
-    def _answers(self, message: DnsMessage, id_: int) -> bool:
-        return bool(message.flags & FLAG_RESPONSE) and (message.id, message.question) == (id_, self._name)
-
-
-async def _by_tcp(server: Address, question: bytes, tally: Tally) -> DnsMessage:
-    async with await anyio.connect_tcp(*server) as stream:
-        tally.asked()
-        await stream.send(len(question).to_bytes(_LENGTH_BYTES, "big") + question)
-        answers = BufferedByteReceiveStream(stream)
-        size = int.from_bytes(await answers.receive_exactly(_LENGTH_BYTES), "big")
-        if size > MAX_MESSAGE_BYTES:
-            raise DecodeError("dns", 0, f"more than {MAX_MESSAGE_BYTES} bytes")
-        return decode_message(await answers.receive_exactly(size))
+                if is_whole:
+                    return exchange
+        await exchange.by_tcp()
+        return exchange

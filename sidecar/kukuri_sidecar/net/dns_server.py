@@ -1,4 +1,4 @@
-"""DNS server that listens on the same port number for UDP and TCP."""
+"""DNS server that listens on the same port number for UDP and TCP; dnspython has no server."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Resolves host names with the system's ``getaddrinfo``, in worker threads.
 
 The event loop's resolver is avoided: libuv runs only two lookups at a time, so an unresponsive DNS server
-would stall all other lookups for many seconds.
+would stall all other lookups for many seconds. dnspython is only the fallback, because it knows neither the
+hosts file nor the system's other sources of names.
 """
 
 from __future__ import annotations
@@ -74,8 +75,7 @@ async def _ask_fallback(name: str) -> list[str]:
         HostPort.parse(f"{name}:53")
     except DecodeError:
         return []
-    found = await look_up_ips(name, tuple(_fallback), timeout_s=FALLBACK_TIMEOUT_S, rng=SystemRandom())
-    return [str(ipaddress.ip_address(ip)) for ip in found]
+    return await look_up_ips(name, tuple(_fallback), timeout_s=FALLBACK_TIMEOUT_S, rng=SystemRandom())
 
 
 # The items are typed Any because the shape of a socket address depends on its family.

@@ -1,8 +1,9 @@
-"""Codec for the part of DNS messages (RFC 1035) that we need: TXT, A and AAAA answers.
+"""The bound on hostile DNS messages, and a codec for the TXT records of pkarr and mDNS.
+
+Every node uses pkarr or mDNS from its start, when dnspython would not fit into the memory budget.
 
 Limits against hostile messages: 1,232 bytes, 64 records, 16 strings per TXT, 8 compression pointers per name,
-which must point backwards, and 4 KiB of expanded names and texts. Other types and classes, the authority
-section and the additional section are skipped.
+which must point backwards, and 4 KiB of expanded names and texts.
 """
 
 from __future__ import annotations
@@ -24,14 +25,15 @@ MAX_NAME_BYTES = 255
 MAX_LABEL_BYTES = 63
 MAX_STRING_BYTES = 255
 
-TYPE_A, TYPE_TXT, TYPE_AAAA = 1, 16, 28
+TYPE_A, TYPE_TXT, TYPE_AAAA, _TYPE_OPT = 1, 16, 28, 41
 CLASS_IN = 1
 FLAG_RESPONSE = 0x8000
 FLAG_TRUNCATED = 0x0200
-RCODE_MASK = 0x000F
+_OPCODE_MASK = 0x7800
 
 HEADER = struct.Struct(">HHHHHH")
 RECORD = struct.Struct(">HHIH")  # the fixed fields of a resource record: type, class, TTL, data length
+_OPTION = struct.Struct(">HH")  # the head of an EDNS option: code, length
 _QUESTION_TAIL_BYTES = 4
 _POINTER = 0xC0
 _MAX_POINTER = 0x3FFF
@@ -56,13 +58,11 @@ class RecordHead(NamedTuple):
 
 
 class DnsMessage(NamedTuple):
-    """A parsed DNS message. ``question`` is the queried name, in lower case and without a final dot."""
+    """A parsed DNS message, with the TXT records among its answers."""
 
     id: int
     flags: int
     records: tuple[TxtRecord, ...]
-    question: str | None = None
-    ips: tuple[bytes, ...] = ()  # the addresses from A and AAAA answers, 4 or 16 bytes each
 
 
 def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_RESPONSE) -> bytes:
@@ -79,24 +79,58 @@ def encode_answer(records: Sequence[TxtRecord], id: int = 0, flags: int = FLAG_R
 
 def decode_message(data: bytes) -> DnsMessage:
     """Parse a DNS message, ignoring its records if the TC flag is set. Raises DecodeError("dns")."""
+    reader, (id_, flags, _, answers, _, _) = _after_questions(data)
+    records = [reader.record() for _ in range(0 if flags & FLAG_TRUNCATED else answers)]
+    return DnsMessage(id_, flags, tuple(filter(None, records)))
+
+
+def bound_message(data: bytes) -> bytes:
+    """Check a message against the limits, and return it in a form that is cheap for dnspython to parse.
+
+    A response keeps only its answers. Records that we do not use get type and class 0, because dnspython
+    would expand the names in them and remember each new type and class for ever.
+    Raises DecodeError("dns").
+    """
+    reader, (_, flags, _, answers, authorities, additional) = _after_questions(data)
+    if flags & _OPCODE_MASK:
+        raise DecodeError("dns", 2, "no query or response")
+    out = bytearray(data)
+    if flags & FLAG_RESPONSE:
+        out[8:12], authorities, additional = bytes(4), 0, 0
+        if flags & FLAG_TRUNCATED:
+            out[6:8], answers = bytes(2), 0
+    if answers + authorities + additional > MAX_RECORDS:
+        raise DecodeError("dns", 6, f"more than {MAX_RECORDS} records")
+    for index in range(answers + authorities + additional):
+        _, type_, class_, _, size = reader.head()
+        type_at = reader.at - RECORD.size
+        if (type_, class_) == (TYPE_TXT, CLASS_IN) and size:
+            reader.strings(size)
+            continue
+        reader.take(size)
+        if type_ == _TYPE_OPT and index >= answers + authorities:
+            if size >= _OPTION.size:  # One unknown EDNS option covers all others, of which we use none.
+                _OPTION.pack_into(out, reader.at - size, 0, size - _OPTION.size)
+        elif class_ != CLASS_IN or (type_, size) not in ((TYPE_A, 4), (TYPE_AAAA, 16)):
+            out[type_at : type_at + 4] = bytes(4)
+    # A name may point at the changed bytes, so check the result too.
+    return bound_message(bytes(out)) if out != data else data[: reader.at]
+
+
+def _after_questions(data: bytes) -> tuple[Reader, tuple[int, ...]]:
+    """Return a reader at the first record, and the fields of the header."""
     if len(data) > MAX_MESSAGE_BYTES:
         raise DecodeError("dns", MAX_MESSAGE_BYTES, f"more than {MAX_MESSAGE_BYTES} bytes")
     if len(data) < HEADER.size:
         raise DecodeError("dns", len(data), "ends inside the header")
-    id_, flags, questions, answers, _, _ = HEADER.unpack_from(data)
+    _, _, questions, answers, _, _ = header = HEADER.unpack_from(data)
     if questions + answers > MAX_RECORDS:
         raise DecodeError("dns", 4, f"more than {MAX_RECORDS} records")
     reader = Reader(data)
-    asked = []
     for _ in range(questions):
-        asked.append(reader.name())
+        reader.name()
         reader.take(_QUESTION_TAIL_BYTES)
-    if flags & FLAG_TRUNCATED:
-        answers = 0
-    records = [reader.record() for _ in range(answers)]
-    texts = tuple(one for one in records if isinstance(one, TxtRecord))
-    ips = tuple(one for one in records if isinstance(one, bytes))
-    return DnsMessage(id_, flags, texts, asked[0] if asked else None, ips)
+    return reader, header
 
 
 def write_txt(out: bytearray, record: TxtRecord, written: dict[str, int]) -> None:
@@ -159,12 +193,12 @@ class Reader:
         """Read the header of a resource record, stopping before its data."""
         return RecordHead(self.name(), *RECORD.unpack(self.take(RECORD.size)))
 
-    def record(self) -> TxtRecord | bytes | None:
-        """Read one record; return a TxtRecord, a packed IP address, or None for other types and classes."""
+    def record(self) -> TxtRecord | None:
+        """Read one record; return None unless it is a TXT record of class IN."""
         name, type_, class_, ttl_s, size = self.head()
         if (type_, class_) != (TYPE_TXT, CLASS_IN):
-            data = self.take(size)
-            return data if class_ == CLASS_IN and (type_, size) in ((TYPE_A, 4), (TYPE_AAAA, 16)) else None
+            self.take(size)
+            return None
         return TxtRecord(name, ttl_s, self.strings(size))
 
     def strings(self, size: int) -> tuple[bytes, ...]:

@@ -2,7 +2,9 @@ from __future__ import annotations
 
 import anyio
 import pytest
+from dns.rcode import Rcode
 
+from dns_queries import encode_question
 from kukuri_sidecar.net.clock import wall_ms
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.node.servers.record_server.zone import ANSWERS_PER_S, Zone
@@ -11,12 +13,10 @@ from kukuri_sidecar.wire.dns_message import (
     FLAG_RESPONSE,
     FLAG_TRUNCATED,
     HEADER,
-    RCODE_MASK,
     RECORD,
     TYPE_TXT,
     decode_message,
 )
-from kukuri_sidecar.wire.dns_query import Rcode, encode_question
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.pkarr import sign_packet
 
@@ -36,7 +36,7 @@ async def test_forged_askers_get_little_and_true_ones_come_by_tcp() -> None:
     """Responses are larger than queries, so a forged source address must not turn us into an amplifier."""
     zone = Zone(PacketStore(None, wall_ms), ["a.example"])
     for _ in range(int(ANSWERS_PER_S)):
-        assert await flags(zone, "192.0.2.1") & RCODE_MASK == Rcode.REFUSED
+        assert await flags(zone, "192.0.2.1") & 0xF == Rcode.REFUSED
     assert await flags(zone, "192.0.2.1") & FLAG_TRUNCATED
     assert not await flags(zone, "192.0.2.1", by_udp=False) & FLAG_TRUNCATED
     assert not await flags(zone, "192.0.2.2") & FLAG_TRUNCATED
@@ -52,11 +52,11 @@ async def test_what_is_no_question_has_no_answer() -> None:
 @pytest.mark.parametrize(
     ("label", "text", "rcode"),
     [
-        (b"x", b"\1a", Rcode.NO_ERROR),
-        (b"x", b"", Rcode.NO_ERROR),  # a TXT record must contain a string, so there is no record
-        (b"\xe9", b"\1a", Rcode.NO_ERROR),
-        (b"\xe9.", b"\1a", Rcode.NAME_ERROR),
-        (b"." * 63, b"\1a", Rcode.NAME_ERROR),
+        (b"x", b"\1a", Rcode.NOERROR),
+        (b"x", b"", Rcode.NOERROR),  # a TXT record must contain a string, so there is no record
+        (b"\xe9", b"\1a", Rcode.NOERROR),
+        (b"\xe9.", b"\1a", Rcode.NXDOMAIN),
+        (b"." * 63, b"\1a", Rcode.NXDOMAIN),
     ],
 )
 async def test_strange_records_of_strangers(label: bytes, text: bytes, rcode: Rcode) -> None:

@@ -12,18 +12,11 @@ import anyio
 from anyio import to_thread
 
 from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.net.dns_library import dns, parse_query
 from kukuri_sidecar.node.servers.record_server.store import PacketStore
 from kukuri_sidecar.proto.buckets import BucketPerKey
 from kukuri_sidecar.wire.base_n import encode_zbase32
-from kukuri_sidecar.wire.dns_message import TYPE_TXT, TxtRecord, decode_message
-from kukuri_sidecar.wire.dns_query import (
-    ANY,
-    Question,
-    Rcode,
-    decode_question,
-    encode_answer_to,
-    encode_truncated,
-)
+from kukuri_sidecar.wire.dns_message import MAX_MESSAGE_BYTES, TxtRecord, decode_message
 from kukuri_sidecar.wire.pkarr import parse_key
 
 # Negative responses have a short TTL, so that clients see a newly published record quickly.
@@ -31,6 +24,8 @@ NO_TTL_S = 10
 MAX_HOSTS = 16_384  # The query rate limiter tracks at most this many client IP addresses.
 # We rate-limit UDP responses per client IP. This caps a reflection attack at 60 KB/s per victim.
 ANSWERS_PER_S = 100.0
+_TCP_BYTES = 65_535
+_IN, _SOA, _TXT = dns.rdataclass.IN, dns.rdatatype.SOA, dns.rdatatype.TXT
 
 
 class Zone:
@@ -39,7 +34,8 @@ class Zone:
     def __init__(self, store: PacketStore, origins: Sequence[str]) -> None:
         """``origins`` are domain names, with or without a final dot."""
         self._store = store
-        self._origins = [origin.lower().removesuffix(".") for origin in origins]
+        zones = [origin.lower().removesuffix(".") for origin in origins]
+        self._origins = {zone: _soa(zone) for zone in zones}
         self._askers = BucketPerKey(ANSWERS_PER_S, ANSWERS_PER_S, MAX_HOSTS)
 
     async def answer(self, data: bytes, host: str, by_udp: bool) -> bytes | None:
@@ -49,41 +45,82 @@ class Zone:
         address cannot be spoofed.
         """
         try:
-            question = decode_question(data)
+            query = parse_query(data)
         except DecodeError:
             return None
+        if query.question[0].rdclass not in (_IN, dns.rdataclass.ANY):
+            return None
         if by_udp and not self._askers.of(host).take(anyio.current_time()):
-            return encode_truncated(question)
-        zone = next((one for one in self._origins if f".{question.name}".endswith(f".{one}")), None)
-        if zone is None:
-            return encode_answer_to(question, rcode=Rcode.REFUSED)
-        rcode, records = await self._find(question, zone)
-        return encode_answer_to(question, records, rcode=rcode, zone=zone, zone_ttl_s=NO_TTL_S, by_udp=by_udp)
+            return _truncated(query)
+        response = await self._respond(query)
+        # dnspython raises a limit below 512 bytes, as that of a client without EDNS, to 512.
+        max_bytes = min(max(query.payload, 1), MAX_MESSAGE_BYTES) if by_udp else _TCP_BYTES
+        try:
+            return response.to_wire(max_size=max_bytes, want_shuffle=False)
+        except dns.exception.TooBig:
+            return _truncated(query)
 
-    async def _find(self, question: Question, zone: str) -> tuple[Rcode, list[TxtRecord]]:
+    async def _respond(self, query: dns.message.Message) -> dns.message.Message:
+        response, (question,) = _response_to(query), query.question
+        # The same spelling as that of the names in a pkarr packet.
+        labels = [label.decode("latin-1").lower().replace(".", "\\.") for label in question.name[:-1]]
+        name = ".".join(labels)
+        zone = next((one for one in self._origins if f".{name}".endswith(f".{one}")), None)
+        if zone is None:
+            response.set_rcode(dns.rcode.REFUSED)
+            return response
+        rcode, records = await self._find(name, question.rdtype, zone)
+        response.flags |= dns.flags.AA
+        response.set_rcode(rcode)
+        if records:
+            texts = [dns.rdtypes.ANY.TXT.TXT(_IN, _TXT, record.strings) for record in records]
+            ttl_s = min(record.ttl_s for record in records)
+            response.answer.append(dns.rrset.from_rdata_list(question.name, ttl_s, texts))
+        else:  # The SOA record says how long an empty response may be cached (RFC 2308).
+            is_asked = (name, question.rdtype) == (zone, _SOA)
+            (response.answer if is_asked else response.authority).append(self._origins[zone])
+        return response
+
+    async def _find(self, name: str, type_: int, zone: str) -> tuple[dns.rcode.Rcode, list[TxtRecord]]:
         """Return the response code and the TXT records for the queried name.
 
         A name that has subdomains but no records of its own gets NOERROR, not NXDOMAIN (RFC 8020).
         """
-        if question.name == zone:
-            return Rcode.NO_ERROR, []
-        inner = question.name.removesuffix(f".{zone}")
-        # Reject names that contain an escaped dot. No endpoint has such a name, and we cannot encode it.
+        if name == zone:
+            return dns.rcode.NOERROR, []
+        inner = name.removesuffix(f".{zone}")
+        # Reject names that contain an escaped dot. No endpoint has such a name.
         if "\\" in inner:
-            return Rcode.NAME_ERROR, []
+            return dns.rcode.NXDOMAIN, []
         try:
             key = parse_key(inner.rpartition(".")[2])
         except DecodeError:
-            return Rcode.NAME_ERROR, []
+            return dns.rcode.NXDOMAIN, []
         packet = await to_thread.run_sync(self._store.get, key)
         if packet is None:
-            return Rcode.NAME_ERROR, []
+            return dns.rcode.NXDOMAIN, []
         apex = encode_zbase32(key)
         records = decode_message(packet.dns).records
         if inner != apex and not any(f".{record.name}".endswith(f".{inner}") for record in records):
-            return Rcode.NAME_ERROR, []
-        if question.type not in (TYPE_TXT, ANY):
-            return Rcode.NO_ERROR, []
+            return dns.rcode.NXDOMAIN, []
+        if type_ not in (_TXT, dns.rdatatype.ANY):
+            return dns.rcode.NOERROR, []
         # Skip empty TXT records, which DNS does not allow.
-        found = [one for one in records if one.name == inner and one.strings]
-        return Rcode.NO_ERROR, [one._replace(name=question.name) for one in found]
+        return dns.rcode.NOERROR, [one for one in records if one.name == inner and one.strings]
+
+
+def _soa(zone: str) -> dns.rrset.RRset:
+    # The zone's name is a dummy primary server, because we do not support zone transfers.
+    fields = f"{zone}. hostmaster.{zone}. 1 3600 600 86400 {NO_TTL_S}"
+    return dns.rrset.from_text(f"{zone}.", NO_TTL_S, _IN, _SOA, fields)
+
+
+def _response_to(query: dns.message.Message) -> dns.message.Message:
+    return dns.message.make_response(query, our_payload=MAX_MESSAGE_BYTES, pad=0)
+
+
+def _truncated(query: dns.message.Message) -> bytes:
+    """Return an empty response with the TC flag, after which the client repeats its query by TCP."""
+    response = _response_to(query)
+    response.flags |= dns.flags.TC
+    return response.to_wire()
