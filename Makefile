@@ -174,9 +174,9 @@ bench-signed: $(if $(KUKURI_SIDECAR_BIN)$(filter --source,$(ARGS)),setup,$(BINAR
 	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/signed.py $(ARGS)
 
-bench-check: $(BINARY) ## [ARGS="--accept"]: is every budget of tests/bench/budgets.toml kept, also beside the release? (25 minutes)
+bench-check: $(BINARY) ## [ARGS="--only start hub --out FILE"]: is every budget of tests/bench/budgets.toml kept? (10 minutes; needs cargo)
 	@build/need.sh node
-	@tests/peers/build_rust_peers.sh --release || echo "... so nothing is compared with native Rust nodes"
+	@tests/peers/build_rust_peers.sh --release
 	PYTHONPATH=sidecar:tests $(PY) tests/bench/check.py $(ARGS)
 
 bench-released: $(BINARY) ## [ARGS="--turns 9 --only hub"]: start, memory, idle, stream and hub in turns with the released commit

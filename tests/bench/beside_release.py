@@ -3,7 +3,6 @@
     python tests/bench/beside_release.py [--turns N] [--only start stream]
 
 A ratio is ours divided by the release's within one turn; its median and range are printed.
-`make bench-check` compares these ratios with their budgets.
 """
 
 import argparse

@@ -7,9 +7,10 @@ import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 
-BUDGETS = Path(__file__).with_name("budgets.toml")
+_FILE = tomllib.loads(Path(__file__).with_name("budgets.toml").read_text("utf-8"))
+REFERENCE_MS: float = _FILE["reference_ms"]
 SLACK = 1.25  # a median of ratios varies by a tenth between runs, by a fifth under load
 
 Figures: TypeAlias = Mapping[str, Mapping[str, float | int | str | None]]  # by row name
@@ -19,17 +20,15 @@ Figures: TypeAlias = Mapping[str, Mapping[str, float | int | str | None]]  # by 
 class Budget:
     """One line of budgets.toml; the fields are explained there."""
 
+    part: str
+    label: str
+    unit: str
     row: str
     figure: str
     most: float | None = None
     least: float | None = None
     beside: str | None = None
-    margin: float = 1.0
-    open: bool = False
-
-    @property
-    def name(self) -> str:
-        return f"{self.row} / {self.beside.rpartition(': ')[2]}" if self.beside else self.row
+    clock: Literal["work", "cpu", "delay"] | None = None
 
     @property
     def is_ratio(self) -> bool:
@@ -37,10 +36,10 @@ class Budget:
 
     @property
     def bound(self) -> str:
-        return f"<= {self.most:g}" if self.most is not None else f">= {self.least:g}"
+        return f"at most {self.most:g}" if self.most is not None else f"at least {self.least:g}"
 
     def value(self, figures: Figures) -> float | None:
-        """Return the figure, or its ratio to ``beside``; None when it was not measured."""
+        """Return the figure, or its ratio to ``beside``; None when either was not measured."""
         own = figures.get(self.row, {}).get(self.figure)
         if self.beside is None or own is None:
             return None if own is None else float(own)
@@ -56,34 +55,44 @@ class Budget:
 
 @dataclass(frozen=True)
 class Verdict:
-    """Result of checking one budget. ``word`` is empty when the budget is kept."""
+    """Result of checking one budget. ``scaled`` is a time as the budgets' machine would have taken it."""
 
     budget: Budget
     value: float | None
-    accepted: float | None
-    word: str = ""
-    is_failure: bool = False
+    scaled: float | None = None
+    accepted: float | None = None
+    failure: str = ""
 
 
 def load() -> list[Budget]:
     """Return the lines of budgets.toml."""
-    return [Budget(**line) for line in tomllib.loads(BUDGETS.read_text())["budgets"]]
+    return [Budget(part, **line) for part, lines in _FILE["parts"].items() for line in lines]
+
+
+def most(label: str) -> float:
+    """Return the upper bound of the budget with this label."""
+    (bound,) = (budget.most for budget in load() if budget.label == label and budget.most is not None)
+    return bound
+
+
+def reference_row(part: str) -> str:
+    return f"reference beside {part}"
 
 
 def judge(budget: Budget, figures: Figures, accepted: Figures) -> Verdict:
-    """Check that the figure keeps its budget and is not much worse than the accepted one."""
-    value, was = budget.value(figures), budget.value(accepted)
+    """Check that the figure keeps its budget, and that a ratio is not much worse than the accepted one."""
+    value = budget.value(figures)
     if value is None:
-        is_alone = budget.row in figures  # the program to compare with is not installed here
-        return Verdict(budget, value, was, "nothing beside" if is_alone else "not measured", not is_alone)
-    fill = budget.fill(value)
-    is_worse = was is not None and fill > budget.fill(was) * SLACK * budget.margin
-    if is_worse and (fill > 1 or budget.is_ratio):  # absolute figures depend on the machine's load
-        return Verdict(budget, value, was, "WORSE", is_failure=True)
-    if fill <= 1:
-        return Verdict(budget, value, was)
-    if budget.open:
-        return Verdict(budget, value, was, "open")
-    if fill <= budget.margin:
-        return Verdict(budget, value, was, "within its margin")
-    return Verdict(budget, value, was, "OVER", is_failure=True)
+        return Verdict(budget, None, failure="NOT MEASURED")
+    scaled = None
+    if budget.clock:
+        figure = "cpu_ms" if budget.clock == "cpu" else "p50_ms"
+        reference_ms = figures.get(reference_row(budget.part), {}).get(figure)
+        if not reference_ms:
+            return Verdict(budget, value, failure="NO REFERENCE")
+        slowdown = float(reference_ms) / REFERENCE_MS
+        scaled = value / (max(1.0, slowdown) if budget.clock == "delay" else slowdown)
+    was = budget.value(accepted) if budget.is_ratio else None
+    fill = budget.fill(value if scaled is None else scaled)
+    is_worse = was is not None and fill > budget.fill(was) * SLACK
+    return Verdict(budget, value, scaled, was, "OVER" if fill > 1 else "WORSE" if is_worse else "")

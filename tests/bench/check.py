@@ -1,99 +1,110 @@
-"""`make bench-check`: measure, then compare each figure with its budget and the accepted figure. Linux.
+"""`make bench-check`: measure, then compare each figure with its budget in budgets.toml. Linux.
 
-    python tests/bench/check.py [--only PART ...] [--quick] [--accept] [--from FILE]
-
-Results are stored in .cache/bench/. `--accept` makes them the accepted ones and regenerates the bench's page;
-figures that were not measured this time stay unchanged.
+Fails when a budget is broken, a ratio is a quarter worse than the accepted one, a figure was not measured, or
+a program to compare with is missing. All figures are written to a file as they come.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
-import os
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+import traceback
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import anyio
-import beside_release
 import compare
 import page
-import signed
-from budgets import judge, load
-from lookups import look_ups
-from rows import Row
-
-import rpc
+from budgets import Verdict, judge, load
+from parts import PARTS, measure, missing
 
 RESULTS = compare.ROOT / ".cache" / "bench"
 
 
-def program(is_quick: bool) -> Iterator[Row]:
-    """Measure start, memory, size and pipe throughput of the frozen program, beside deltachat-rpc-server."""
-    with tempfile.TemporaryDirectory() as scratch:
-        yield from rpc.measure(compare.BINARY, Path(scratch), with_anchor=True, quick=is_quick)
-
-
-PARTS: dict[str, Callable[[bool], Iterable[Row]]] = {
-    "transport": lambda is_quick: compare.measure(is_quick, compare.BINARY),
-    "signed": lambda is_quick: signed.measure(
-        [str(compare.BINARY)], seconds=2.0 if is_quick else signed.SECONDS
-    ),
-    "program": program,
-    "lookups": lambda is_quick: anyio.run(look_ups, 2 if is_quick else 5),
-    "release": lambda is_quick: beside_release.measure(turns=1 if is_quick else None),
-}
-
-
 def main() -> int:
-    """Return 1 when a budget is exceeded."""
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    """Return 1 when the gate fails."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("--only", nargs="+", choices=PARTS, default=list(PARTS))
+    add("--quick", action="store_true", help="few repetitions: does the bench itself work?")
+    add("--binary", type=Path, default=compare.BINARY, help="the frozen program")
+    add("--out", type=Path, metavar="FILE", help="where the figures go; default: .cache/bench/")
+    add("--from", nargs="+", type=Path, dest="kept", metavar="FILE", help="judge kept figures; the last wins")
+    add(
+        "--accept", action="store_true", help="make the figures the baseline, and rewrite docs/performance.md"
     )
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), metavar="PART")
-    parser.add_argument("--quick", action="store_true", help="few repetitions: does the bench itself work?")
-    parser.add_argument("--accept", action="store_true", help="let later runs be compared with this one")
-    parser.add_argument("--from", type=Path, dest="kept", metavar="FILE", help="judge a kept result")
     arguments = parser.parse_args()
-    result = (
-        json.loads(arguments.kept.read_text()) if arguments.kept else run(arguments.only, arguments.quick)
-    )
+    if arguments.kept:
+        result = merged([json.loads(file.read_text()) for file in arguments.kept])
+    elif lacking := list(missing(arguments.only, arguments.binary)):
+        print(*(f"FAILED, missing {what}" for what in lacking), sep="\n")
+        return 1
+    else:
+        out = arguments.out or RESULTS / time.strftime("%Y%m%d-%H%M%S.json")
+        result = run(arguments.only, arguments.binary.resolve(), arguments.quick, out)
+
     accepted = page.accepted()
-    budgets = load()
-    measured = [budget for budget in budgets if budget.row in result["figures"]]
-    is_whole = len(arguments.only) == len(PARTS)
-    verdicts = [judge(b, result["figures"], accepted["figures"]) for b in (budgets if is_whole else measured)]
-    print()
-    for verdict in verdicts:
-        value = "" if verdict.value is None else f"{verdict.value:.2f}"
-        was = "" if verdict.accepted is None else f"(accepted {verdict.accepted:.2f})"
-        print(
-            f"{verdict.budget.name:58} {value:>8}  {verdict.budget.bound:8} {was:20} {verdict.word}".rstrip()
-        )
-    if (load_now := os.getloadavg()[1]) > (os.cpu_count() or 1):
-        print(f"\nThe machine was busy (load {load_now:.1f}): ratios are worse than on a calm one.")
+    # Even ratios differ between processors.
+    baseline = accepted["figures"] if processor(accepted) == processor(result) else {}
+    verdicts = [judge(one, result["figures"], baseline) for one in load() if one.part in arguments.only]
+    broken = [part for part in arguments.only if result["parts"].get(part) != "done"]
+    print("", *map(line, verdicts), *(f"FAILED, part {part} did not finish" for part in broken), sep="\n")
+    failures = sum(bool(verdict.failure) for verdict in verdicts)
+    print(f"{len(verdicts) - failures} of {len(verdicts)} budgets kept")
     if arguments.accept:
-        figures = {**accepted["figures"], **result["figures"]}
-        page.accept({**accepted, "machine": result["machine"], "figures": figures})
-    return int(any(verdict.is_failure for verdict in verdicts))
+        is_whole = len(verdicts) == len(load()) and all(one.value is not None for one in verdicts)
+        if broken or not is_whole or result["is_quick"]:
+            sys.exit("not accepted: that needs every figure of every part, measured without --quick")
+        page.accept(result)
+    return int(bool(failures or broken))
 
 
-def run(parts: Iterable[str], is_quick: bool) -> dict[str, Any]:
-    """Run the selected measurements and store the result."""
-    machine, figures = compare.machine(), {}
-    print(machine, flush=True)
+def run(parts: Sequence[str], binary: Path, is_quick: bool, out: Path) -> dict[str, Any]:
+    """Measure the parts; one that breaks does not cost the figures of the others."""
+    result: dict[str, Any] = {"machine": compare.machine(), "is_quick": is_quick, "parts": {}, "figures": {}}
+    print(result["machine"], f"figures go to {out}", sep="\n", flush=True)
+    out.parent.mkdir(parents=True, exist_ok=True)
     for part in parts:
-        for row in PARTS[part](is_quick):
-            print(row.name, row.value, sep="  ", flush=True)
-            figures[row.name] = row.figures
-    result = {"machine": machine, "figures": figures}
-    RESULTS.mkdir(parents=True, exist_ok=True)
-    RESULTS.joinpath(time.strftime("%Y%m%d-%H%M%S.json")).write_text(json.dumps(result, indent=2) + "\n")
+        began = time.monotonic()
+        result["parts"][part] = "unfinished"
+        try:
+            for row in measure(part, binary, is_quick):
+                print(row.name, row.value, sep="  ", flush=True)
+                result["figures"][row.name] = row.figures
+                out.write_text(json.dumps(result, indent=2) + "\n")
+            result["parts"][part] = "done"
+        except Exception:
+            traceback.print_exc()
+        out.write_text(json.dumps(result, indent=2) + "\n")
+        print(f"-- {part}: {result['parts'][part]} after {time.monotonic() - began:.0f} s", flush=True)
     return result
+
+
+def merged(results: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Join runs of one machine, so that a single part can be repeated."""
+    if len(set(map(processor, results))) > 1:
+        sys.exit("these figures are from different machines")
+    return {
+        "machine": results[0]["machine"],
+        "is_quick": any(result.get("is_quick") for result in results),
+        "parts": {part: state for result in results for part, state in result.get("parts", {}).items()},
+        "figures": {row: figures for result in results for row, figures in result["figures"].items()},
+    }
+
+
+def processor(result: dict[str, Any]) -> str:
+    return str(result["machine"]).partition(", Linux")[0]
+
+
+def line(verdict: Verdict) -> str:
+    budget = verdict.budget
+    value = "" if verdict.value is None else f"{verdict.value:.2f} {budget.unit}"
+    note = "" if verdict.scaled is None else f"scaled {verdict.scaled:.2f}"
+    if budget.is_ratio:
+        note = "no baseline here" if verdict.accepted is None else f"accepted {verdict.accepted:.2f}"
+    return f"{budget.label:48} {value:20} {note:17} {budget.bound:13} {verdict.failure or 'ok'}"
 
 
 if __name__ == "__main__":

@@ -50,31 +50,40 @@ def main() -> None:
 def measure(is_quick: bool, binary: Path, against: Path | None = None) -> Iterator[Row]:
     """Run all measurements; yields one row per figure."""
     other = [Variant("against", sources=against / "sidecar")] if against else []
-    turns = 2 if is_quick else 7
-    runs = in_turns(
-        [OURS, STOCK, WHEEL, *other], turns, stream, size=1024, count=4_000 if is_quick else 20_000
-    )
-    for variant in [OURS, STOCK, *other]:
+    yield from streams([OURS, STOCK, *other], is_quick)
+    yield from hubs([OURS, *other], is_quick)
+    yield from hosts(binary, is_quick)
+
+
+def streams(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
+    turns, count = (2, 4_000) if is_quick else (7, 20_000)
+    runs = in_turns([*variants, WHEEL], turns, stream, size=1024, count=count)
+    for variant in variants:
         name = variant.name
         yield _ratio(f"stream, 1 KiB: {name}, rate", runs, name, "per_s")
         yield _ratio(f"stream, 1 KiB: {name}, CPU", runs, name, "cpu_us")
     yield _plain("stream, 1 KiB: wheel", runs["wheel"], "per_s", "cpu_us")
 
+
+def hubs(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
     turns, seconds = (1, 1.0) if is_quick else (5, 3.0)
-    runs = in_turns([OURS, WHEEL, *other], turns, hub, rate=1_000, size=256, seconds=seconds)
+    runs = in_turns([*variants, WHEEL], turns, hub, rate=1_000, size=256, seconds=seconds)
     yield _spread("hub 1 -> 5, 1,000 x 256 B: % of a core", runs["ours"], "core_percent")
     yield _spread("hub 1 -> 5, 1,000 x 256 B: p99, ms", runs["ours"], "p99_ms")
-    for variant in [OURS, *other]:
+    for variant in variants:
         yield _ratio(f"hub 1 -> 5, 1,000 x 256 B: {variant.name}, CPU", runs, variant.name, "core_percent")
     yield _plain("hub 1 -> 5, 1,000 x 256 B: wheel", runs["wheel"], "core_percent", "p50_ms", "p99_ms")
 
+
+def hosts(binary: Path, is_quick: bool) -> Iterator[Row]:
+    turns, seconds = (1, 1.0) if is_quick else (5, 3.0)
     if not binary.exists():
         yield Row("host to host", "not measured: run make binary")
         return
     pairs: dict[str, SidecarPair | RustPair] = {"ours": SidecarPair(binary)}
     if rust := rust_peer():
         pairs["rust"] = RustPair(rust)
-    runs = {name: [] for name in pairs}
+    runs: Runs = {name: [] for name in pairs}
     for _ in range(turns):
         for name, pair in pairs.items():
             runs[name].append(talk(pair, rate=1_000, size=256, seconds=seconds))

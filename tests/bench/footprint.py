@@ -9,14 +9,15 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from host import INITIALIZE, PING, Host, Program, cpu_ticks, files
+from budgets import most
+from host import INITIALIZE, PING, Host, Program, cpu_seconds, files
 from rows import Row, median
 
 ROOT = Path(__file__).parents[2]
 IDLE_S = 5.0
 LOADED_S = 2.0  # lazy imports after the first response are done by then
 PACKAGES_SHOWN = 6
-MAX_MB, MAX_ARCHIVE_MB = 45, 12.5
+MAX_MB = most("Size on disk")
 
 _LOAD = """
 import sys, time
@@ -33,25 +34,30 @@ def idle(sidecar: Program) -> Iterator[Row]:
         waiting.call(PING)
         running.call(INITIALIZE)
         time.sleep(LOADED_S)
-        before = cpu_ticks(waiting.pid), cpu_ticks(running.pid)
+        before = cpu_seconds(waiting.pid), cpu_seconds(running.pid)
         time.sleep(IDLE_S)
-        ticks = cpu_ticks(waiting.pid) - before[0], cpu_ticks(running.pid) - before[1]
-    for when, count in zip(("before", "after"), ticks, strict=True):
-        value = f"{count} ticks of 10 ms in {IDLE_S:.0f} s"
-        yield Row(f"idle CPU {when} initialize", value, "0 ticks", count == 0, {"ticks": count})
+        spent = cpu_seconds(waiting.pid) - before[0], cpu_seconds(running.pid) - before[1]
+    limit = most("CPU time while idle")
+    for when, seconds in zip(("before", "after"), spent, strict=True):
+        percent = 100 * seconds / IDLE_S
+        value, figures = f"{percent:.3f} % of a core", {"core_percent": percent}
+        yield Row(f"idle CPU {when} initialize", value, f"<= {limit} %", percent <= limit, dict(figures))
 
 
-def size(directory: Path, scratch: Path) -> Iterator[Row]:
+def folder_size(directory: Path) -> Row:
     found = files(directory)
     mb = sum(file.stat().st_size for file in found) / 1e6
     value = f"{mb:.1f} MB in {len(found)} files"
-    yield Row(f"size of {directory.name}/", value, f"<= {MAX_MB} MB", mb <= MAX_MB, {"mb": mb})
+    return Row("size of kukuri-sidecar/", value, f"<= {MAX_MB} MB", mb <= MAX_MB, {"mb": mb})
+
+
+def size(directory: Path, scratch: Path) -> Iterator[Row]:
+    yield folder_size(directory)
     archive = scratch / "sidecar.tar.xz"
     with tarfile.open(archive, "w:xz") as tar:
         tar.add(directory, directory.name)
     mb = archive.stat().st_size / 1e6
-    name, target = f"size of {directory.name}.tar.xz", f"<= {MAX_ARCHIVE_MB} MB"
-    yield Row(name, f"{mb:.1f} MB", target, mb <= MAX_ARCHIVE_MB, {"mb": mb})
+    yield Row(f"size of {directory.name}.tar.xz", f"{mb:.1f} MB", figures={"mb": mb})
 
 
 def imports(count: int) -> Iterator[Row]:

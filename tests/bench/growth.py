@@ -139,7 +139,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--accept", action="store_true", help="draw the page anew from this run")
+    parser.add_argument("--accept", action="store_true", help="draw docs/growth.png anew from this run")
     arguments = parser.parse_args()
     grown, is_good = {}, True
     for name, (measure, first, unit) in GROWTHS.items():
@@ -150,7 +150,7 @@ def main() -> int:
         steps = "  ".join(f"{count:,}: {cost:.3g}" for count, cost in zip(counts, costs, strict=True))
         print(f"{name:18} {unit:10} {steps}   {'ok' if fair else 'TOO FAST'}", flush=True)
     if arguments.accept:
-        page.accept({**page.accepted(), "growth": grown})
+        page.draw_growth(grown)
     return int(not is_good)
 
 

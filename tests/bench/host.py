@@ -183,15 +183,6 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)  # the value of clock_getcpuclockid(3), which Python lacks
 
 
-def cpu_ticks(pid: int) -> int:
-    """Return user and system time of all threads, in clock ticks of 10 ms."""
-    total = 0
-    for member in tree(pid):
-        fields = Path(f"/proc/{member}/stat").read_text().rpartition(")")[2].split()
-        total += int(fields[11]) + int(fields[12])
-    return total
-
-
 def files(directory: Path) -> list[Path]:
     """Return all regular files below the directory."""
     return [file for file in directory.rglob("*") if file.is_file() and not file.is_symlink()]

@@ -27,6 +27,7 @@ RATE = 1_000
 MESSAGE_BYTES = 256
 LATE_S = 60.0  # a controller that takes each loss for congestion falls far behind
 CLASSIC = Path(__file__).with_name("classic.py")
+CLASSICS = ("Reno", "Cubic")
 GOALS_MS = {0.0: None, 0.01: 250, 0.05: 500}  # largest p99 of the sidecar, by loss rate
 
 
@@ -34,9 +35,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=10.0)
+    parser.add_argument("--loss", type=float, nargs="+", choices=GOALS_MS, default=list(GOALS_MS))
+    parser.add_argument("--classic", nargs="*", choices=CLASSICS, default=CLASSICS, help="none saves minutes")
     options = parser.parse_args()
     print(machine(), flush=True)
-    for loss, goal_ms in GOALS_MS.items():
+    for loss in options.loss:
+        goal_ms = GOALS_MS[loss]
         with lab(delay_s=DELAY_S, loss=loss) as net:
             first, second = (net.host(), net.host())
             homes = (Home(first.prefix, first.address), Home(second.prefix, second.address))
@@ -48,7 +52,7 @@ def main() -> None:
             for _ in range(options.turns):
                 for name, pair in pairs.items():
                     runs[name].append(talk(pair, late_s=LATE_S, **work))
-            for name in ("Reno", "Cubic"):
+            for name in options.classic:
                 pair = SidecarPair(Path(sys.executable), homes, str(CLASSIC), name.lower())
                 try:
                     runs[f"with {name}"] = [talk(pair, late_s=LATE_S, **work)]

@@ -1,4 +1,4 @@
-"""Writes the table and the pictures of docs/performance.md from accepted.json."""
+"""Keeps the accepted run, and writes the table and the picture of docs/performance.md."""
 
 from __future__ import annotations
 
@@ -7,51 +7,62 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from budgets import Verdict, judge, load
+from budgets import REFERENCE_MS, judge, load, reference_row
 
 HERE = Path(__file__).parent
 ACCEPTED = HERE / "accepted.json"
 PAGE = HERE.parents[1] / "docs/performance.md"
 BEGIN, END = "<!-- made by page.py -->\n", "<!-- end -->\n"
-UNITS = {"ms": "ms", "mib": "MiB", "mb": "MB", "percent": "%", "s": "a second", "ticks": "clock ticks"}
-INK, PALE, OURS, OVER = "#333333", "#dddddd", "#1f5fa8", "#c9772b"
+INK, PALE, OURS = "#333333", "#dddddd", "#1f5fa8"
+UNBUDGETED = {  # label: row, figure, unit
+    "Signed: half arrive within": ("signed, 1,000/s x 256 B: p50, ms", "p50_ms", "ms"),
+    "Signed: CPU time per message": ("signed, 1,000/s x 256 B: CPU us/message", "cpu_us", "us"),
+    "Signed: CPU time beside native Rust": ("signed, 1,000/s x 256 B: CPU / rust", "ratio", "times"),
+    "With history: half arrive within": ("history, 1,000/s x 256 B: p50, ms", "p50_ms", "ms"),
+    "With history: CPU time beside native Rust": ("history, 1,000/s x 256 B: CPU / rust", "ratio", "times"),
+    "Native Rust, signed: 99 % arrive within": ("rust, 1,000/s x 256 B: p99, ms", "p99_ms", "ms"),
+    "Native Rust, signed: peak memory": ("rust, 1,000/s x 256 B: peak RSS, MB", "rss_mb", "MB"),
+}
 
 
 def accepted() -> dict[str, Any]:
-    """Return the accepted results: machine, figures by row, growth."""
-    return json.loads(ACCEPTED.read_text()) if ACCEPTED.exists() else {"figures": {}}
+    """Return the accepted run: its machine, and its figures by row."""
+    return json.loads(ACCEPTED.read_text())
 
 
 def accept(result: dict[str, Any]) -> None:
-    """Store a result as accepted and regenerate the page."""
+    """Store a whole run as accepted and put it on the page."""
+    made = table(result)
     ACCEPTED.write_text(json.dumps(result, indent=2) + "\n")
-    verdicts = [judge(budget, result["figures"], {}) for budget in load()]
-    lines = ["| What | Measured | Budget | |", "|---|---|---|---|"]
-    for verdict in verdicts:
-        unit = "times" if verdict.budget.is_ratio else UNITS.get(verdict.budget.figure.split("_")[-1], "")
-        value = "-" if verdict.value is None else f"{verdict.value:.2f} {unit}"
-        lines.append(f"| {verdict.budget.name} | {value} | {verdict.budget.bound} | {verdict.word} |")
-    head, _, rest = PAGE.read_text().partition(BEGIN)
-    made = f"{BEGIN}Machine: {result.get('machine', 'unknown')}\n\n" + "\n".join(lines) + "\n"
-    PAGE.write_text(head + made + END + rest.partition(END)[2])
-    draw_budgets([verdict for verdict in verdicts if verdict.value])
-    if "growth" in result:
-        draw_growth(result["growth"])
+    head, _, rest = PAGE.read_text("utf-8").partition(BEGIN)
+    PAGE.write_text(head + BEGIN + made + END + rest.partition(END)[2], "utf-8")
 
 
-def draw_budgets(verdicts: list[Verdict]) -> None:
-    """Draw one bar per budget: its used share."""
-    plt = _pyplot()
-    figure, axes = plt.subplots(figsize=(9, 0.32 * len(verdicts) + 0.9), layout="constrained")
-    fills = [verdict.budget.fill(verdict.value or 0) for verdict in verdicts]
-    names = [verdict.budget.name for verdict in verdicts]
-    axes.barh(names, fills, color=[OURS if fill <= 1 else OVER for fill in fills], height=0.6)
-    axes.axvline(1, color=INK, lw=1)
-    axes.invert_yaxis()
-    axes.set(xlim=(0, 2), xticks=[0, 0.5, 1, 1.5, 2], xticklabels=["0", "50 %", "100 %", "150 %", "200 %"])
-    axes.set_title("Used of each budget", loc="left")
-    _dress(axes, "x")
-    figure.savefig(PAGE.with_name("budgets.png"), dpi=100)
+def table(result: dict[str, Any]) -> str:
+    figures = result["figures"]
+    slowdown = figures[reference_row("start")]["p50_ms"] / REFERENCE_MS
+    lines = [
+        f"Machine: {result['machine']}.",
+        f"The reference takes {slowdown:.1f} times as long there as on the machine of the budgets.",
+        "",
+        "| What | Measured | Scaled | Budget |",
+        "|---|---|---|---|",
+    ]
+    for budget in load():
+        verdict = judge(budget, figures, {})
+        amounts = " | ".join(_amount(value, budget.unit) for value in (verdict.value, verdict.scaled))
+        lines.append(f"| {budget.label} | {amounts} | {'**broken**' if verdict.failure else 'kept'} |")
+    for label, (row, figure, unit) in UNBUDGETED.items():
+        amount = _amount(figures.get(row, {}).get(figure), unit) or "not measured"
+        lines.append(f"| {label} | {amount} | | none |")
+    return "\n".join(lines) + "\n"
+
+
+def _amount(value: float | None, unit: str) -> str:
+    if value is None:
+        return ""
+    digits = 0 if value >= 100 else 1 if value >= 10 else 2
+    return f"{value:,.{digits}f} {unit}"
 
 
 def draw_growth(growth: Mapping[str, Mapping[str, Any]]) -> None:

@@ -78,14 +78,20 @@ def measure(
             pairs["rust"] = RustPair(rust, HERE, "--signed")
         elif "rust" in parts:
             yield Row("rust", "not measured: run tests/peers/build_rust_peers.sh --release")
-        runs: dict[str, list[Run]] = {name: [] for name in pairs if name in parts}
-        for _ in range(turns):
+        order = (
+            "unsigned",
+            "rust",
+            "signed",
+            "history",
+        )  # a variant's rows need those that it is compared with
+        runs: dict[str, list[Run]] = {name: [] for name in order if name in pairs and name in parts}
+        for turn in range(1, turns + 1):
             for name, own in runs.items():
                 own.append(
                     exchange(pairs[name], rate=RATE, size=MESSAGE_BYTES, seconds=seconds, late_s=LATE_S)
                 )
-    for name in runs:
-        yield from _rows(name, runs)
+                if turn == turns:
+                    yield from _rows(name, runs)
     if "rate" in parts:
         pair = SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}, limits=NO_LIMITS)
         rate = highest_rate(lambda rate: _carries(pair, rate, min(seconds, STEP_S)))
@@ -146,7 +152,7 @@ def _rows(name: str, runs: dict[str, list[Run]]) -> Iterator[Row]:
         if not has_goals:
             break
         if other not in runs:
-            yield row(f"CPU / {other}", "nothing beside")
+            yield row(f"CPU / {other}", f"not measured: {other} did not run")
             continue
         goal = f"{'aim ' if other == 'rust' else ''}<= {most:g}"
         if lost or any(run.lost for run in runs[other]):  # a lost message costs less than a delivered one

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from budgets import most
 from host import INITIALIZE, PING, Host, Memory, Program, cpu_seconds, files, memory
 from rows import Figures, Row, median, quantile
 
@@ -13,27 +14,34 @@ AT_ONCE = 3
 MEMORY_SAMPLES = 3
 
 
-def starts(
-    sidecar: Program, references: Mapping[str, Program], *, warm: int, cold: int, at_once: int
-) -> Iterator[Row]:
-    variants: dict[str, tuple[Program, int | None]] = {
-        "start -> first answer (ping)": (sidecar, 200),
-        "start -> initialize answered": (sidecar.asking(INITIALIZE), 550),
+def warm_starts(sidecar: Program, references: Mapping[str, Program], warm: int) -> Iterator[Row]:
+    variants: dict[str, tuple[Program, float | None]] = {
+        "start -> first answer (ping)": (sidecar, most("Start to the first answer")),
+        "start -> initialize answered": (
+            sidecar.asking(INITIALIZE),
+            most("Start to the answer of `initialize`"),
+        ),
         **{f"start of {name}": (program, None) for name, program in references.items()},
     }
     wall: dict[str, list[float]] = {name: [] for name in variants}
     cpu: dict[str, list[float]] = {name: [] for name in variants}
     for _ in range(warm):
         for name, (program, _) in variants.items():
-            _start(program, wall[name], cpu[name])
+            time_start(program, wall[name], cpu[name])
     for name, (_, limit_ms) in variants.items():
         yield _row(f"{name}, warm", wall[name], cpu[name], limit_ms)
+
+
+def starts(
+    sidecar: Program, references: Mapping[str, Program], *, warm: int, cold: int, at_once: int
+) -> Iterator[Row]:
+    yield from warm_starts(sidecar, references, warm)
 
     cold_wall: list[float] = []
     cold_cpu: list[float] = []
     for _ in range(cold):
         evict(Path(sidecar.command[0]).parent)
-        _start(sidecar, cold_wall, cold_cpu)
+        time_start(sidecar, cold_wall, cold_cpu)
     yield _row("start -> first answer (ping), cold", cold_wall, cold_cpu, 150)
 
     for name, line in (("first answer (ping)", PING), ("initialize answered", INITIALIZE)):
@@ -49,15 +57,15 @@ def resident(sidecar: Program, references: Mapping[str, Program]) -> Iterator[Ro
             first.append(memory(host.pid))  # measured at once: lazy imports start now
             host.call(INITIALIZE)
             loaded.append(memory(host.pid))
-    yield _memory_row("memory after the first answer", first, 26)
-    yield _memory_row("memory after initialize", loaded, 50)
+    yield _memory_row("memory after the first answer", first, most("Memory after the first answer"))
+    yield _memory_row("memory after initialize", loaded, most("Memory after `initialize`"))
     for name, program in references.items():
         with Host(program) as host:
             host.call(program.line)
             yield _memory_row(f"memory of {name}", [memory(host.pid)], None)
 
 
-def _start(program: Program, wall_ms: list[float], cpu_ms: list[float]) -> None:
+def time_start(program: Program, wall_ms: list[float], cpu_ms: list[float]) -> None:
     """Start the program once; append wall and CPU milliseconds until its first response."""
     with Host(program) as host:
         host.call(program.line)
@@ -92,7 +100,7 @@ def evict(directory: Path) -> None:
         os.close(fd)
 
 
-def _row(name: str, ms: Sequence[float], cpu_ms: Sequence[float], limit_ms: int | None) -> Row:
+def _row(name: str, ms: Sequence[float], cpu_ms: Sequence[float], limit_ms: float | None) -> Row:
     p50, p95 = median(ms), quantile(ms, 0.95)
     value = f"p50 {p50:.0f}  p95 {p95:.0f}  min {min(ms):.0f} ms"
     figures: Figures = {"p50_ms": p50, "p95_ms": p95, "min_ms": min(ms), "n": len(ms)}
@@ -104,7 +112,7 @@ def _row(name: str, ms: Sequence[float], cpu_ms: Sequence[float], limit_ms: int 
     return Row(name, value, f"p50 <= {limit_ms} ms", p50 <= limit_ms, figures)
 
 
-def _memory_row(name: str, samples: list[Memory], limit_mib: int | None) -> Row:
+def _memory_row(name: str, samples: list[Memory], limit_mib: float | None) -> Row:
     found = sorted(samples)[len(samples) // 2]
     processes = "1 process" if found.processes == 1 else f"{found.processes} processes"
     value = f"RSS {found.rss:.1f}  PSS {found.pss:.1f} MiB, {processes}"

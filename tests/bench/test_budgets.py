@@ -1,60 +1,77 @@
-"""Budgets: the limit itself is allowed, and accepted figures must not get much worse."""
+"""Budgets: the limit itself is allowed, times count relative to the reference, ratios must not get worse."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
-from bench.budgets import SLACK, Budget, judge, load
+from bench.budgets import REFERENCE_MS, SLACK, Budget, judge, load, reference_row
 
-MOST = Budget("start", "p50_ms", most=100.0)
-RATIO = Budget("start", "p50_ms", beside="start of cat", most=3.0)
-
-
-def figures(value: float, other: float = 1.0) -> dict[str, dict[str, float]]:
-    return {"start": {"p50_ms": value}, "start of cat": {"p50_ms": other}}
+MOST = Budget("start", "Start", "ms", "start", "p50_ms", most=100.0)
+RATIO = replace(MOST, beside="start of cat", most=3.0)
 
 
-@pytest.mark.parametrize(("value", "word"), [(99.9, ""), (100.0, ""), (100.1, "OVER")])
-def test_a_bound_holds_to_the_digit(value: float, word: str) -> None:
-    verdict = judge(MOST, figures(value), {})
-    assert (verdict.word, verdict.is_failure) == (word, bool(word))
+def figures(value, other=1.0, slowdown=1.0):
+    rows = {"start": value, "start of cat": other, reference_row("start"): slowdown * REFERENCE_MS}
+    return {row: {"p50_ms": ms, "cpu_ms": ms} for row, ms in rows.items()}
 
 
-@pytest.mark.parametrize(("value", "word"), [(0.51, ""), (0.5, ""), (0.49, "OVER"), (0, "OVER")])
-def test_least_is_the_other_way_round(value: float, word: str) -> None:
-    assert judge(Budget("start", "p50_ms", least=0.5), figures(value), {}).word == word
+@pytest.mark.parametrize(("value", "failure"), [(99.9, ""), (100.0, ""), (100.1, "OVER")])
+def test_a_bound_holds_to_the_digit(value, failure):
+    assert judge(MOST, figures(value), {}).failure == failure
 
 
-@pytest.mark.parametrize(("value", "fails"), [(101, False), (150, False), (151, True)])
-def test_a_margin_is_for_busy_machines(value: float, fails: bool) -> None:
-    assert judge(replace(MOST, margin=1.5), figures(value), {}).is_failure == fails
+@pytest.mark.parametrize(("value", "failure"), [(0.51, ""), (0.5, ""), (0.49, "OVER"), (0, "OVER")])
+def test_least_is_the_other_way_round(value, failure):
+    assert judge(replace(MOST, most=None, least=0.5), figures(value), {}).failure == failure
 
 
-def test_a_ratio_is_formed_with_what_ran_beside_it() -> None:
+@pytest.mark.parametrize(
+    ("clock", "slowdown", "bound"),
+    [("work", 2, 200), ("work", 0.5, 50), ("delay", 2, 200), ("delay", 0.5, 100), (None, 2, 100)],
+)
+def test_the_reference_moves_the_bound_of_times_only(clock, slowdown, bound):
+    budget = replace(MOST, clock=clock)
+    runs = [figures(bound + step, slowdown=slowdown) for step in (-1, 0, 1)]
+    assert [judge(budget, run, {}).failure for run in runs] == ["", "", "OVER"]
+
+
+@pytest.mark.parametrize(("cpu_slowdown", "failure"), [(2, ""), (1, "OVER")])
+def test_waiting_for_a_core_excuses_no_cpu_time(cpu_slowdown, failure):
+    run = figures(200, slowdown=2)
+    run[reference_row("start")]["cpu_ms"] = cpu_slowdown * REFERENCE_MS
+    assert judge(replace(MOST, clock="cpu"), run, {}).failure == failure
+
+
+def test_a_ratio_is_formed_with_what_ran_beside_it():
     assert judge(RATIO, figures(10, 5), {}).value == 2.0
 
 
-def test_what_is_missing_fails_but_not_an_alternative() -> None:
-    assert judge(MOST, {}, {}).is_failure
-    assert judge(RATIO, {}, {}).is_failure
-    assert not judge(RATIO, {"start": {"p50_ms": 10}}, {}).is_failure
+def test_whatever_is_missing_fails():
+    alone = {"start": {"p50_ms": 1}}
+    assert judge(MOST, {}, {}).failure == "NOT MEASURED"
+    assert judge(RATIO, alone, {}).failure == "NOT MEASURED"
+    assert judge(replace(MOST, clock="work"), alone, {}).failure == "NO REFERENCE"
 
 
-@pytest.mark.parametrize(("value", "fails"), [(200 * SLACK, False), (201 * SLACK, True)])
-def test_an_open_goal_fails_only_when_it_gets_worse(value: float, fails: bool) -> None:
-    verdict = judge(replace(MOST, open=True), figures(value), figures(200))
-    assert verdict.is_failure == fails
+@pytest.mark.parametrize(("budget", "failure"), [(MOST, ""), (RATIO, "WORSE")])
+def test_only_ratios_may_not_get_worse_within_their_budget(budget, failure):
+    assert judge(budget, figures(2 * SLACK + 0.1), figures(2)).failure == failure
+    assert not judge(budget, figures(2 * SLACK - 0.1), figures(2)).failure
 
 
-@pytest.mark.parametrize(("budget", "fails"), [(MOST, False), (RATIO, True)])
-def test_only_ratios_may_not_get_worse_within_their_budget(budget: Budget, fails: bool) -> None:
-    assert judge(budget, figures(2 * SLACK + 0.1), figures(2)).is_failure == fails
-    assert not judge(budget, figures(2 * SLACK - 0.1), figures(2)).is_failure
+def test_every_line_has_one_bound_and_every_time_a_clock():
+    for budget in load():
+        assert (budget.most is None) != (budget.least is None)
+        assert budget.clock in (("work", "delay") if budget.unit == "ms" else ("cpu", None))
 
 
-def test_every_line_has_one_bound() -> None:
-    budgets = load()
-    assert len(budgets) > 10
-    assert all((budget.most is None) != (budget.least is None) for budget in budgets)
+def test_the_guide_names_the_budgets_of_the_gate():
+    guide = Path(__file__).parents[2].joinpath("CONTRIBUTING.md").read_text("utf-8")
+    section = guide.partition("\n## Budgets\n")[2].partition("\n\n")[0]
+    rows = [line for line in section.splitlines() if line.startswith("| ")][1:]
+    gated = [row for row in rows if not row.startswith("| `make ")]
+    assert gated
+    assert set(gated) <= {f"| {budget.label} | {budget.bound} {budget.unit} |" for budget in load()}

@@ -1,0 +1,108 @@
+"""The parts of `make bench-check`: what each measures, and which other programs it needs."""
+
+from __future__ import annotations
+
+import json
+import platform
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
+from importlib.util import find_spec
+from pathlib import Path
+
+import compare
+from budgets import load, reference_row
+from footprint import folder_size, idle
+from host import PING, Program
+from rows import Row, median
+from starts import evict, resident, time_start, warm_starts
+
+# The reference for times; other work needs a new `reference_ms` in budgets.toml.
+# Node's start would not do, because it triples where NODE_EXTRA_CA_CERTS is set.
+_MODULES = "argparse, asyncio, dataclasses, http.client, json, logging, pathlib, ssl"
+REFERENCE = Program(
+    [sys.executable, "-I", "-S", "-u", "-c", f"import {_MODULES}; print(input()); input()"], PING
+)
+REFERENCE_STARTS = 7  # before a part, and again after it
+
+
+def _start(binary: Path, is_quick: bool) -> Iterator[Row]:
+    sidecar = Program([str(binary)], PING)
+    evict(binary.parent)  # the state of the page cache changes RSS by up to 4.5 MiB
+    yield from resident(sidecar, {})
+    *own, reference = warm_starts(sidecar, {"the reference": REFERENCE}, 3 if is_quick else 21)
+    yield from own
+    yield replace(reference, name=reference_row("start"))
+    yield from idle(sidecar)
+
+
+def _signed(binary: Path, is_quick: bool) -> Iterator[Row]:
+    import signed  # late, like the next ones, so that `missing` can report an incomplete environment
+
+    variants = ("unsigned", "rust", "signed", "history")
+    return signed.measure([str(binary)], variants, 1.0 if is_quick else signed.SECONDS)
+
+
+def _lookups(_binary: Path, is_quick: bool) -> list[Row]:
+    import anyio
+    from lookups import look_ups
+
+    return anyio.run(look_ups, 1 if is_quick else 5)
+
+
+PARTS: dict[str, Callable[[Path, bool], Iterable[Row]]] = {
+    "start": _start,
+    "size": lambda binary, _: [folder_size(binary.parent)],
+    "stream": lambda _, is_quick: compare.streams([compare.OURS], is_quick),
+    "hub": lambda _, is_quick: compare.hubs([compare.OURS], is_quick),
+    "hosts": compare.hosts,
+    "signed": _signed,
+    "lookups": _lookups,
+}
+
+
+def measure(part: str, binary: Path, is_quick: bool) -> Iterator[Row]:
+    """Yield the part's rows, and the reference's if one of its budgets is a time."""
+    is_timed = any(budget.clock for budget in load() if budget.part == part)
+    if part == "start" or not is_timed:  # starts take turns with the reference
+        yield from PARTS[part](binary, is_quick)
+        return
+    wall_ms: list[float] = []
+    cpu_ms: list[float] = []
+    for _ in range(REFERENCE_STARTS):
+        time_start(REFERENCE, wall_ms, cpu_ms)
+    yield from PARTS[part](binary, is_quick)
+    for _ in range(REFERENCE_STARTS):
+        time_start(REFERENCE, wall_ms, cpu_ms)
+    p50, cpu = median(wall_ms), median(cpu_ms)
+    yield Row(
+        reference_row(part), f"p50 {p50:.0f} ms  (CPU {cpu:.0f})", figures={"p50_ms": p50, "cpu_ms": cpu}
+    )
+
+
+def missing(parts: Collection[str], binary: Path) -> Iterator[str]:
+    """Yield each program that the parts need and this machine lacks, with the remedy."""
+    needs = [
+        ("the frozen program: run make binary", binary.exists(), "start size hosts signed"),
+        (
+            "the native Rust peer: run tests/peers/build_rust_peers.sh --release",
+            compare.rust_peer(),
+            "hosts signed",
+        ),
+        ("the iroh wheel: run make setup", find_spec("iroh"), "stream hub"),
+        ("uvloop, on which the iroh wheel runs: run make setup", find_spec("uvloop"), "stream hub"),
+        ("libtorrent: run make setup", find_spec("libtorrent"), "lookups"),
+        ("bittorrent-dht: install Node and npm", shutil.which("node") and shutil.which("npm"), "lookups"),
+    ]
+    yield from (what for what, found, users in needs if not found and set(users.split()) & set(parts))
+    # Builds of Python differ by half in speed, so a slower one as the reference would excuse a slow program.
+    is_timed = binary.exists() and {"start", "hosts", "signed"} & set(parts)
+    if is_timed and (frozen := _frozen_python(binary)) != platform.python_version():
+        yield f"Python {frozen} as the reference: run the bench with the Python that froze the program"
+
+
+def _frozen_python(binary: Path) -> str:
+    sbom = json.loads(subprocess.run([binary, "--sbom"], check=True, capture_output=True).stdout)
+    return next(str(one["version"]) for one in sbom["components"] if one["name"] == "python")
