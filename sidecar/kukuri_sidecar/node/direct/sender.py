@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from itertools import islice
 from math import inf
 from typing import Protocol
 
@@ -30,6 +31,7 @@ GREET_AGAIN_S = 1.0
 GREETINGS = 5
 REDIAL_S = 0.5  # Minimum interval between dials. It prevents a busy loop if the peer keeps disconnecting.
 CONGESTED_S = 0.05  # If the connection is congested or closing, we retry sending after this long.
+WINDOW = 32  # Messages in flight to one peer; with more, a slow receiver would answer `busy`.
 
 
 class SenderOwner(Protocol):
@@ -168,7 +170,9 @@ class DirectSender:
         return now + GREET_AGAIN_S
 
     def _transmit(self, link: GossipLink, now: float) -> float:
-        for message in [message for message, number in self._pending.items() if number is None]:
+        for message in [
+            message for message, number in islice(self._pending.items(), WINDOW) if number is None
+        ]:
             if wait_s := self._owner.rate.wait_s(now):
                 return now + wait_s
             frame = DirectMessage(self._number + 1, message.message_id, message.after, message.payload)
@@ -186,3 +190,5 @@ class DirectSender:
     def _remove(self, message: PendingMessage) -> None:
         del self._pending[message]
         self._timers.cancel(message)
+        if len(self._pending) >= WINDOW:
+            self._timers.set(self, anyio.current_time(), self._advance)
