@@ -530,22 +530,6 @@ async def test_as_many_subscriptions_as_allowed() -> None:
         assert (await host.call("events.subscribe"))["subscription"] not in numbers
 
 
-@provokes("limit_reached")
-async def test_as_many_requests_as_allowed(ours: Sidecar) -> None:
-    """32 execute, 256 wait, the next is refused at once."""
-    with black_hole() as address:
-        peer = f"{secrets.token_hex(32)}@{address}"
-        dials = [await ours.send("peer.connect", peer=peer) for _ in range(32 + 256)]
-        details = await refused(ours, "limit_reached", "node.info")
-        assert details == {"limit": "requests_waiting", "max": 256, "retry_at_ms": None}
-        await ours.call("ping")
-        for dial in dials:
-            await ours.send_raw(b'{"jsonrpc":"2.0","method":"$/cancelRequest","params":{"id":%d}}\n' % dial)
-        for dial in dials:
-            await refusal(ours, "cancelled", dial)
-    assert await ours.call("node.info")
-
-
 @provokes("rate_limited")
 @pytest.mark.alone
 async def test_more_messages_per_second_than_allowed() -> None:

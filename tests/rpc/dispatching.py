@@ -21,9 +21,17 @@ Json = Any  # any JSON value
 class Toy:
     """A plain function as a method: accepts positional parameters, and its result is encoded as JSON."""
 
-    def __init__(self, function: Callable[..., Any], *, early: bool = False, is_plain: bool = False) -> None:
+    def __init__(
+        self,
+        function: Callable[..., Any],
+        *,
+        early: bool = False,
+        is_plain: bool = False,
+        waits: bool = False,
+    ) -> None:
         self.function = function
         self.early = early
+        self.waits = waits
         self.is_plain = is_plain
 
     def __call__(self, call: Call, params: Json) -> Raw | Awaitable[Raw]:
@@ -52,10 +60,12 @@ class Careless(Toy):
 class Desk:
     """A dispatcher, with a record of its responses."""
 
-    def __init__(self, methods: dict[str, Toy], **options: Any) -> None:
+    def __init__(self, methods: dict[str, Toy], *, is_loaded: bool = True, **options: Any) -> None:
         self.answers: list[Json] = []
         self.calls: list[Call] = []
         self.dispatcher = Dispatcher(methods, self._call, self._take, **options)
+        if is_loaded:
+            self.dispatcher.use_library()
 
     def _call(self, request_id: Any) -> Call:
         self.calls.append(Call(None, request_id))  # type: ignore[arg-type]

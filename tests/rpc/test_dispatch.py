@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kukuri_sidecar.errors import NotInitialized, OutcomeUnknown, ShuttingDown
+from kukuri_sidecar.errors import NotInitialized, OutcomeUnknown
+from kukuri_sidecar.rpc import library
 from kukuri_sidecar.rpc.dispatch import MAX_BATCH, MAX_EXECUTING, MAX_HELD_BYTES, MAX_WAITING
 from kukuri_sidecar.rpc.framing import OversizeFrame
 from rpc.dispatching import Careless, Desk, Toy, kinds, request, run
@@ -119,13 +120,13 @@ def fits(got: Json, wanted: Json) -> bool:
 @pytest.mark.parametrize(
     ("frame", "wanted"), [case[1:] for case in CONFORMANCE], ids=[case[0] for case in CONFORMANCE]
 )
-@pytest.mark.parametrize("early", [False, True], ids=["library", "early"])
-def test_conformance(frame: bytes, wanted: Json, early: bool) -> None:
-    """Every case runs through jsonrpcserver and through the path for early methods, which does without it."""
+@pytest.mark.parametrize("path", ["async", "at once", "before the import"])
+def test_conformance(frame: bytes, wanted: Json, path: str) -> None:
+    """Every case runs through both of jsonrpcserver's dispatchers, and without the library."""
 
     async def main() -> None:
-        methods = {name: type(toy)(toy.function, early=early) for name, toy in METHODS.items()}
-        answers = await Desk(methods).talk(frame)
+        methods = {name: type(toy)(toy.function, early=path != "async") for name, toy in METHODS.items()}
+        answers = await Desk(methods, is_loaded=path != "before the import").talk(frame)
         if wanted is None:
             assert answers == []
         else:
@@ -177,6 +178,29 @@ def test_every_error_carries_its_kind(early: bool, caplog: pytest.LogCaptureFixt
         assert desk.dispatcher.errors == 6
 
     run(main())
+
+
+@pytest.mark.parametrize("kind", [{}, {"is_plain": True}, {"early": True}, {"waits": True}])
+def test_jsonrpcserver_gets_the_whole_table_and_the_request(kind: Json, monkeypatch) -> None:
+    seen = []
+
+    def watch(module: Any) -> None:
+        real = module.dispatch_request
+
+        def dispatch_request(methods: Json, context: Any, request: Any) -> Any:
+            seen.append((sorted(methods), *request))
+            return real(methods, context, request)
+
+        monkeypatch.setattr(module, "dispatch_request", dispatch_request)
+
+    async def main() -> None:
+        desk = Desk({**METHODS, "echo": Toy(lambda call: call, **kind)})
+        assert await desk.talk(request("a", "echo", {"call": 5})) == [ok(5, "a")]
+
+    watch(library.dispatcher)
+    watch(library.async_dispatcher)
+    run(main())
+    assert seen == [(sorted([*METHODS, "echo"]), "echo", {"call": 5}, "a")]
 
 
 # --- batches ------------------------------------------------------------------------------------------------
@@ -241,38 +265,33 @@ def test_what_waits_for_an_answer_runs_after_the_whole_batch() -> None:
 # --- limits -------------------------------------------------------------------------------------------------
 
 
-def test_executing_and_waiting_at_their_limits() -> None:
+@pytest.mark.parametrize("over", [-1, 0, 1])
+@pytest.mark.parametrize(
+    ("waits", "limit", "most"),
+    [(True, "requests_waiting", MAX_WAITING), (False, "requests_executing", MAX_EXECUTING)],
+)
+def test_pending_requests_at_their_limit(waits: bool, limit: str, most: int, over: int) -> None:
     async def main() -> None:
         gate = asyncio.Event()
         running: list[int] = []
 
-        async def wait(index: int) -> int:
+        async def wait(index: int) -> None:
             running.append(index)
             await gate.wait()
-            return index
 
-        desk = Desk({"wait": Toy(wait), "ping": Toy(lambda: 0, early=True)})
-        full = MAX_EXECUTING + MAX_WAITING
-        desk.send(*(request(index, "wait", [index]) for index in range(full)))
-        assert desk.answers == []
-        desk.send(
-            request("over", "wait", [-1]),
-            request("ping", "ping"),
-            {"jsonrpc": "2.0", "method": "wait", "params": [-2]},
-        )
-        assert [(answer["id"], "error" in answer) for answer in desk.answers] == [
-            ("over", True),
-            ("ping", False),
-        ]
-        data = desk.answers[0]["error"]["data"]
-        assert data["kind"] == "limit_reached"
-        assert data["details"] == {"limit": "requests_waiting", "max": MAX_WAITING, "retry_at_ms": None}
-        await desk.turns(20)
-        assert running == list(range(MAX_EXECUTING))
+        other, plain = Toy(update, waits=not waits), Toy(get_data, is_plain=True)
+        desk = Desk({"wait": Toy(wait, waits=waits), "other": other, "plain": plain})
+        desk.send(*(request(index, "wait", [index]) for index in range(most + over)))
+        details = [answer["error"]["data"]["details"] for answer in desk.answers]
+        assert details == [{"limit": limit, "max": most, "retry_at_ms": None}] * (over > 0)
+        desk.answers.clear()
+        await desk.turns()
+        assert running == list(range(most + min(over, 0))), "each once, in order"
+        desk.send(request("plain", "plain"), request("other", "other"))
+        await desk.turns()
+        assert kinds(desk.answers) == ["ok", "ok"]
         gate.set()
-        answers = await desk.settle()
-        assert sorted(answer["id"] for answer in answers[2:]) == list(range(full))
-        assert running == list(range(full)), "each once, in order"
+        assert kinds(await desk.settle()) == ["ok"] * (2 + len(running))
 
     run(main())
 
@@ -305,8 +324,8 @@ def test_a_plain_method_answers_at_once_but_never_overtakes() -> None:
 def test_a_method_that_raises_gives_its_slot_back() -> None:
     async def main() -> None:
         desk = Desk(METHODS)
-        answers = await desk.talk(*(request(index, "boom") for index in range(MAX_EXECUTING + MAX_WAITING)))
-        assert len(answers) == MAX_EXECUTING + MAX_WAITING
+        answers = await desk.talk(*(request(index, "boom") for index in range(MAX_EXECUTING)))
+        assert len(answers) == MAX_EXECUTING
         assert kinds(await desk.talk(request(1, "get_data"))) == ["ok"]
 
     run(main())
@@ -326,22 +345,39 @@ def test_without_room_for_answers_nothing_starts() -> None:
     run(main())
 
 
-def test_large_requests_in_flight_end_the_room() -> None:
+def test_requests_that_were_held_back_start_in_order_while_there_is_room() -> None:
+    async def main() -> None:
+        room, started = [0], []
+        methods = {"async": Toy(started.append), "plain": Toy(started.append, is_plain=True)}
+        desk = Desk(methods, may_start=lambda: len(started) < room[0])
+        desk.send(*(request(index, "plain" if index % 3 else "async", [index]) for index in range(6)))
+        await desk.turns()
+        desk.send({"jsonrpc": "2.0", "method": "$/cancelRequest", "params": {"id": 0}})
+        for index, room[0] in ((6, 2), (7, 9)):
+            desk.send(request(index, "plain", [index]))
+            desk.dispatcher.pump()
+            await desk.turns(20)
+            assert started == list(range(1, 8))[: room[0]]
+        assert kinds(await desk.settle()) == ["cancelled"] + ["ok"] * 7
+
+    run(main())
+
+
+@pytest.mark.parametrize("over", [-1, 0, 1])
+def test_only_the_bytes_of_a_long_line_of_publishes_end_the_room(over: int) -> None:
+    def frame(method: str, size: int) -> bytes:
+        return json.dumps(request(None, method)).encode().ljust(size)
+
     async def main() -> None:
         gate = asyncio.Event()
-
-        async def wait(text: str) -> None:
-            await gate.wait()
-
-        desk = Desk({"wait": Toy(wait)})
-        sent = 0
-        while desk.dispatcher.has_room:
-            desk.send(request(sent, "wait", ["x" * 1_000_000]))
-            sent += 1
-        assert sent == -(-MAX_HELD_BYTES // 1_000_000)
+        desk = Desk({"send": Toy(gate.wait, waits=True), "publish": Toy(gate.wait, is_plain=True)})
+        desk.send(*[frame("publish", 40_000)] * MAX_EXECUTING)
+        desk.send(*[frame("publish", MAX_HELD_BYTES // 8)] * 7, frame("publish", MAX_HELD_BYTES // 8 + over))
+        desk.send(*[frame("send", 40_000)] * MAX_WAITING)
+        assert desk.dispatcher.has_room == (over < 0)
         gate.set()
-        await desk.settle()
-        assert desk.dispatcher.has_room
+        assert set(kinds(await desk.settle())) == {"ok"}
+        assert desk.dispatcher.fill()["request_bytes"] == (0, MAX_HELD_BYTES)
 
     run(main())
 
@@ -407,19 +443,16 @@ def test_cancelled_before_its_first_step_and_while_waiting() -> None:
             started.append(index)
             await gate.wait()
 
-        desk = Desk({"wait": Toy(wait)})
-        desk.send(*(request(index, "wait", [index]) for index in range(MAX_EXECUTING + 2)))
-        for victim in (0, MAX_EXECUTING):
+        desk = Desk({"wait": Toy(wait)}, may_start=lambda: len(started) < 2 or gate.is_set())
+        desk.send(*(request(index, "wait", [index]) for index in range(5)))
+        for victim in (0, 3):
             desk.send({"jsonrpc": "2.0", "method": "$/cancelRequest", "params": {"id": victim}})
+            await desk.turns()
         gate.set()
         answers = await desk.settle()
-        failed = {
-            answer["id"]: kind for answer, kind in zip(answers, kinds(answers), strict=True) if kind != "ok"
-        }
-        assert failed == {0: "cancelled", MAX_EXECUTING: "cancelled"}
-        assert len(answers) == MAX_EXECUTING + 2
-        assert 0 not in started
-        assert MAX_EXECUTING not in started
+        outcomes = {answer["id"]: kind for answer, kind in zip(answers, kinds(answers), strict=True)}
+        assert outcomes == {0: "cancelled", 1: "ok", 2: "ok", 3: "cancelled", 4: "ok"}
+        assert started == [1, 2, 4]
 
     run(main())
 
@@ -475,10 +508,10 @@ def test_cancel_all_answers_everybody_but_the_caller() -> None:
         desk = Desk({"wait": Toy(asyncio.Event().wait), "wait_early": Toy(asyncio.Event().wait, early=True)})
         desk.send(request("caller", "wait_early"))
         caller = desk.calls[-1]
-        desk.send(*(request(index, "wait") for index in range(MAX_EXECUTING + MAX_WAITING)))
+        desk.send(*(request(index, "wait") for index in range(MAX_EXECUTING)))
         desk.dispatcher.cancel_all(but=caller)
         await desk.turns()
-        assert len(desk.answers) == MAX_EXECUTING + MAX_WAITING
+        assert len(desk.answers) == MAX_EXECUTING
         assert set(kinds(desk.answers)) == {"cancelled"}
         desk.dispatcher.cancel_all()
         assert (await desk.settle())[-1]["id"] == "caller"
@@ -498,23 +531,6 @@ def test_refused_methods_do_not_run_and_unknown_ones_stay_unknown() -> None:
         )
         assert kinds(answers) == ["not_initialized", "method_not_found"]
         assert ran == []
-
-    run(main())
-
-
-def test_what_waits_is_asked_again_when_its_turn_comes() -> None:
-    """This includes 256 queued requests at once, which must not recurse."""
-
-    async def main() -> None:
-        refusal: list[ShuttingDown] = []
-        gate = asyncio.Event()
-        desk = Desk({"wait": Toy(gate.wait)}, refuse=lambda _: refusal[0] if refusal else None)
-        desk.send(*(request(index, "wait") for index in range(MAX_EXECUTING + MAX_WAITING)))
-        refusal.append(ShuttingDown("too late"))
-        gate.set()
-        answers = await desk.settle()
-        assert kinds(answers).count("shutting_down") == MAX_WAITING
-        assert kinds(answers).count("ok") == MAX_EXECUTING
 
     run(main())
 

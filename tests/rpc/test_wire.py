@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from kukuri_sidecar.rpc.dispatch import MAX_EXECUTING
 from kukuri_sidecar.rpc.stdout_queue import MAX_ANSWER_BYTES
 from rpc.process import REAL, ROOT, TOY, Host, line
 
@@ -274,7 +273,7 @@ def test_what_waited_for_room_starts_when_the_host_reads() -> None:
     """This also happens when no other request ends and the host sends nothing more."""
     with Host(*TOY) as host:
         host.result("initialize", api_version=1)
-        sleepers = range(MAX_EXECUTING + 4)
+        sleepers = range(36)
         host.send(
             line("toy.sleep", "first", seconds=0), *(line("toy.sleep", n, seconds=0.2) for n in sleepers)
         )

@@ -1,23 +1,18 @@
 """JSON-RPC 2.0 dispatcher: splits batches, limits and cancels requests, and answers each exactly once.
 
-The jsonrpcserver library only invokes the handlers of async and queued requests. We implement the rest
-ourselves, because the library fails 7 of our 22 conformance tests and takes 83 ms to import.
-
-The networking code uses anyio, but this module uses plain asyncio. jsonrpcserver needs asyncio, and the first
-response should not wait for anyio to be imported.
+Requests start in the order in which they came, and none waits for another to end. ``rpc.library`` calls the
+methods, except those that run before it is imported: the first response does not wait for that import.
 """
 
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
 import os
-from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
-from functools import cache, partial
-from types import ModuleType
-from typing import Any, Protocol
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from inspect import isawaitable
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import UNSET, Raw
 
@@ -30,7 +25,6 @@ from kukuri_sidecar.errors import (
     ParseError,
     SidecarError,
 )
-from kukuri_sidecar.left_out import left_out
 from kukuri_sidecar.rpc.call import Call, Id
 from kukuri_sidecar.rpc.framing import Frame
 from kukuri_sidecar.rpc.messages import (
@@ -43,13 +37,18 @@ from kukuri_sidecar.rpc.messages import (
     parse_request,
     recover_ids,
 )
-from kukuri_sidecar.rpc.registry import Params
+from kukuri_sidecar.rpc.registry import Handler, Params
+
+if TYPE_CHECKING:
+    from kukuri_sidecar.rpc.library import Library
 
 MAX_BATCH = 50
-MAX_EXECUTING = 32
-MAX_WAITING = 256
-# Reading from stdin pauses when pending requests reach this total size. Otherwise, MAX_EXECUTING +
-# MAX_WAITING requests of 1 MiB each could take 300 MB.
+# Two separate bounds, so that calls which wait for the network cannot crowd out the others. Released hosts
+# may have 32 + 256 calls of any kind and size outstanding.
+MAX_WAITING = 288
+MAX_EXECUTING = 288
+# Publishes that wait for their turn may be many more. Once those beyond MAX_EXECUTING have this total size,
+# reading from stdin pauses.
 MAX_HELD_BYTES = 8 << 20
 
 # LSP and MCP each define a notification that cancels a request. Key: the notification's method name. Value:
@@ -59,28 +58,6 @@ _CANCEL = {"$/cancelRequest": "id", "notifications/cancelled": "requestId"}
 _log = logging.getLogger(__name__)
 
 
-class Handler(Protocol):
-    """The implementation of one RPC method. It may be synchronous or async, and returns encoded JSON."""
-
-    @property
-    def early(self) -> bool:
-        """Whether the method may be called before ``initialize``. Such calls bypass the request queue."""
-        ...
-
-    @property
-    def is_plain(self) -> bool:
-        """Whether the method does its work at once.
-
-        If it returns an awaitable all the same, it only waits in a line that has its own bound, so the
-        request does not count as executing.
-        """
-        ...
-
-    def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
-        """Execute one request. A SidecarError becomes the error response; any other exception is a bug."""
-        ...
-
-
 class Dispatcher:
     """Executes incoming JSON-RPC frames and sends the responses.
 
@@ -88,7 +65,7 @@ class Dispatcher:
 
     - ``send`` writes a response.
     - ``wake`` is called when a pending request ends, so that the caller can resume reading requests.
-    - ``may_start`` returns whether another request may start now.
+    - ``may_start`` returns whether another request may start now; ``pump`` reports a change.
     - ``refuse`` returns an error if a method is currently unavailable, otherwise None.
     - ``on_error`` receives the method name and the error of each failed request.
     """
@@ -111,13 +88,14 @@ class Dispatcher:
         self._may_start = may_start
         self._refuse = refuse
         self._on_error = on_error
-        self._requests: set[_Request] = set()  # all requests that are executing or waiting to start
-        self._not_begun: set[_Request] = set()  # those whose method has not started to run
+        self._library: Library | None = None
+        self._requests: dict[_Request, asyncio.Future[object]] = {}  # all pending requests, with their tasks
+        self._not_begun: dict[_Request, None] = {}  # those whose method has not been called, oldest first
+        self._waiting: set[_Request] = set()  # those that count towards MAX_WAITING
+        self._executing: set[_Request] = set()  # those that count towards MAX_EXECUTING
         self._by_id: dict[tuple[type, Id], _Request] = {}
-        self._waiting: deque[_Request] = deque()
-        self._executing = 0
         self._held_bytes = 0
-        self._is_pumping = False
+        self._moved = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
         self.requests = 0
@@ -131,10 +109,16 @@ class Dispatcher:
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return (current usage, maximum) for each request limit, keyed by the limit's name."""
         return {
-            "requests_executing": (self._executing, MAX_EXECUTING),
+            "requests_executing": (len(self._executing), MAX_EXECUTING),
             "requests_waiting": (len(self._waiting), MAX_WAITING),
             "request_bytes": (self._held_bytes, MAX_HELD_BYTES),
         }
+
+    def use_library(self) -> None:
+        """Send all further requests through jsonrpcserver. Call this once the method table is complete."""
+        from kukuri_sidecar.rpc.library import Library
+
+        self._library = Library(self._methods)
 
     async def idle(self) -> None:
         """Wait until no request is running or queued."""
@@ -160,21 +144,16 @@ class Dispatcher:
             self._send(self._failure(None, InvalidRequest(reason, reason=reason)))
 
     def pump(self) -> None:
-        """Start as many waiting requests as the limits allow. Call this whenever capacity frees up."""
-        if self._is_pumping or not self._waiting:
-            # The loop below re-enters pump() whenever it refuses a request. Checking `_is_pumping` prevents
-            # deep recursion.
-            return
-        self._is_pumping = True
-        while self._waiting and self._executing < MAX_EXECUTING and self._may_start():
-            self._start(self._waiting.popleft())
-        self._is_pumping = False
+        """Let the requests that have not begun check whether their turn has come."""
+        if self._not_begun:
+            self._moved.set()
+            self._moved.clear()
 
     def cancel_all(self, but: Call | None = None) -> None:
         """Cancel all pending requests, except the one passed as ``but``. Each still gets a response."""
-        for request in tuple(self._requests):
+        for request, task in self._requests.items():
             if request.call is not but:
-                self._cancel(request)
+                task.cancel()
 
     # --- Validating and admitting incoming messages
 
@@ -200,133 +179,102 @@ class Dispatcher:
 
     def _dispatch(self, message: RpcRequest, reply: _Reply, size: int) -> None:
         self.requests += 1
-        name, params, request_id = message.method, message.params, message.id
+        name, request_id = message.method, message.id
         if request_id is UNSET:
             if name in _CANCEL:
-                self._cancel_by_id(params, _CANCEL[name])
+                self._cancel_by_id(message.params, _CANCEL[name])
                 return reply(None, ())
             request_id, reply = None, partial(_discard_response, reply)
-        call = self._make_call(request_id)
+        request = _Request(message, self._make_call(request_id), reply)
         handler = self._methods.get(name)
         if handler is None:
-            return self._answer(name, call, reply, MethodNotFound(f"no method {name[:64]!r}"))
-        if self._by_id and _key(call) in self._by_id:
+            return self._answer(request, MethodNotFound(f"no method {name[:64]!r}"))
+        if request.key in self._by_id:
             reason = "a request with this id is in flight"
-            return self._answer(name, call, reply, InvalidRequest(reason, reason=reason))
-        error = self._refuse(handler)
-        if error is not None:
-            return self._answer(name, call, reply, error)
-        if not (handler.early or (handler.is_plain and self._can_run_inline())):
-            return self._admit(_Request(name, handler, params, call, reply, size))
-        try:
-            outcome = handler(call, params)
-        except Exception as exc:  # whatever the handler raises must become an error response
-            return self._answer(name, call, reply, _as_error(exc, name))
-        if isinstance(outcome, Raw):
-            return reply(answer(request_id, outcome), (call,))
-        request = _Request(name, handler, params, call, reply, size)
-        self._track(request)
-        if handler.is_plain:
-            self._begin(request)
-        self._run(request, self._await(request, outcome))
+            return self._answer(request, InvalidRequest(reason, reason=reason))
+        if error := self._refuse(handler):
+            return self._answer(request, error)
+        if not handler.waits and len(self._requests) - len(self._waiting) >= MAX_EXECUTING:
+            request.held_bytes = size
+        if not (handler.early or (handler.is_plain and not self._not_begun and self._may_start())):
+            return self._admit(request, handler)
+        outcome = self._call(request, handler)
+        if not isinstance(outcome, Raw) and isawaitable(outcome):
+            return self._track(request, outcome)
+        self._answer(request, outcome)
 
-    def _can_run_inline(self) -> bool:
-        """Return whether a new request can run inline now without overtaking an earlier request."""
-        return self._may_start() and not self._not_begun
-
-    def _admit(self, request: _Request) -> None:
-        if self._executing < MAX_EXECUTING and not self._waiting and self._may_start():
-            self._track(request)
-            self._start(request)
-        elif len(self._waiting) < MAX_WAITING:
-            self._track(request)
-            self._waiting.append(request)
+    def _admit(self, request: _Request, handler: Handler) -> None:
+        if handler.waits:
+            group, limit, most = self._waiting, "requests_waiting", MAX_WAITING
         else:
-            message = f"{MAX_WAITING} requests wait already"
-            error = LimitReached(message, limit="requests_waiting", max=MAX_WAITING, retry_at_ms=None)
-            self._answer(request.name, request.call, request.reply, error)
+            group, limit, most = self._executing, "requests_executing", MAX_EXECUTING
+        if len(group) >= most:
+            text = f"{most} such calls are pending already: await or cancel some of them first"
+            return self._answer(request, LimitReached(text, limit=limit, max=most, retry_at_ms=None))
+        group.add(request)
+        self._not_begun[request] = None
+        self._track(request, self._in_turn(request, handler))
 
     # --- Running requests and sending their responses
 
-    def _track(self, request: _Request) -> None:
-        """Register a request as pending until ``_finish`` sends its response."""
-        self._requests.add(request)
-        self._not_begun.add(request)
+    def _call(self, request: _Request, handler: Handler) -> object:
+        """Return what the method returns or raises, or an awaitable of that."""
+        if self._library:
+            return self._library.call(request.message, request.call)
+        try:
+            return handler(request.call, request.message.params or {})
+        except Exception as exc:  # whatever the handler raises must become an error response
+            return exc
+
+    async def _in_turn(self, request: _Request, handler: Handler) -> object:
+        while next(iter(self._not_begun)) is not request or not self._may_start():
+            await self._moved.wait()
+        del self._not_begun[request]
+        self.pump()
+        if handler.is_plain:
+            self._executing.discard(request)
+        outcome = self._call(request, handler)
+        return await outcome if isawaitable(outcome) else outcome
+
+    def _track(self, request: _Request, work: Awaitable[object]) -> None:
+        """Run ``work`` in a task, and keep the request pending until that ends."""
+        self._requests[request] = task = asyncio.ensure_future(work)
+        # A callback, because a task that is cancelled before its first step never runs its coroutine.
+        task.add_done_callback(partial(self._finish, request))
         self._idle.clear()
-        self._held_bytes += request.size
+        self._held_bytes += request.held_bytes
         if request.key is not None:
             self._by_id[request.key] = request
 
-    def _start(self, request: _Request) -> None:
-        # The server may have begun to shut down while the request was queued, so check again.
-        error = self._refuse(request.handler)
-        if error is not None:
-            return self._finish(request, error)
-        self._executing += 1
-        request.is_executing = True
-        self._run(request, _through_library(request, self._begin))
-
-    def _begin(self, request: _Request) -> None:
-        """Note that a request's method runs, so that later requests cannot overtake it any more."""
-        self._not_begun.discard(request)
-        if request.is_executing and request.handler.is_plain:
-            request.is_executing = False
-            self._executing -= 1
-            asyncio.get_running_loop().call_soon(self.pump)
-
-    async def _await(self, request: _Request, outcome: Awaitable[Raw]) -> Raw | SidecarError:
-        self._begin(request)
-        try:
-            return _encoded(await outcome, request.name)
-        except Exception as exc:  # every exception of a method must become an error response
-            return _as_error(exc, request.name)
-
-    def _run(self, request: _Request, work: Coroutine[Any, Any, Raw | SidecarError]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        task.add_done_callback(lambda task: self._ended(request, task))
-        request.task = task
-
-    def _ended(self, request: _Request, task: asyncio.Task[Raw | SidecarError]) -> None:
-        # Handle cancellation in this done callback, not in the task's coroutine. The coroutine never runs if
-        # the task is cancelled before it starts.
-        if task.cancelled():
-            return self._finish(request, Cancelled("request was cancelled"))
-        exc = task.exception()
-        self._finish(request, task.result() if exc is None else _as_error(exc, request.name))
-
     def _cancel_by_id(self, params: Params, key: str) -> None:
         wanted = params.get(key) if isinstance(params, dict) else None
-        if isinstance(wanted, str | int | float):
-            request = self._by_id.get((type(wanted), wanted))
-            if request is not None:
-                self._cancel(request)
+        if isinstance(wanted, str | int | float) and (request := self._by_id.get((type(wanted), wanted))):
+            self._requests[request].cancel()
 
-    def _cancel(self, request: _Request) -> None:
-        if request.task is not None:
-            request.task.cancel()
-        else:
-            self._waiting.remove(request)
-            self._finish(request, Cancelled("request was cancelled"))
-
-    def _finish(self, request: _Request, outcome: Raw | SidecarError) -> None:
-        self._requests.remove(request)
-        self._not_begun.discard(request)
-        self._held_bytes -= request.size
-        self._executing -= request.is_executing
+    def _finish(self, request: _Request, task: asyncio.Future[object]) -> None:
+        del self._requests[request]
+        self._not_begun.pop(request, None)
+        self._waiting.discard(request)
+        self._executing.discard(request)
+        self._held_bytes -= request.held_bytes
         if request.key is not None:
             del self._by_id[request.key]
         if not self._requests:
             self._idle.set()
-        self._answer(request.name, request.call, request.reply, outcome)
+        if task.cancelled():
+            self._answer(request, Cancelled("request was cancelled"))
+        else:
+            self._answer(request, task.exception() or task.result())
         self.pump()
         self._wake()
 
-    def _answer(self, name: str, call: Call, reply: _Reply, outcome: Raw | SidecarError) -> None:
-        if isinstance(outcome, SidecarError):
-            self._on_error(name, outcome)
-            reply(self._failure(call.request_id, outcome), (call,))
-        else:
-            reply(answer(call.request_id, outcome), (call,))
+    def _answer(self, request: _Request, outcome: object) -> None:
+        name, call = request.message.method, request.call
+        if isinstance(outcome, Raw):
+            return request.reply(answer(call.request_id, outcome), (call,))
+        error = _as_error(outcome, name)
+        self._on_error(name, error)
+        request.reply(self._failure(call.request_id, error), (call,))
 
     def _reply(self, body: bytes | None, calls: Sequence[Call]) -> None:
         if body is not None:
@@ -350,29 +298,17 @@ def _discard_response(reply: _Reply, _body: bytes | None, calls: Sequence[Call])
     reply(None, calls)
 
 
-def _key(call: Call) -> tuple[type, Id] | None:
-    """Return a dict key for the request id, or None for a null id. Ids 1 and 1.0 get different keys."""
-    return None if call.request_id is None else (type(call.request_id), call.request_id)
-
-
 class _Request:
-    """A pending JSON-RPC request or notification: it is queued, or running in a task."""
+    """A JSON-RPC request or notification, until it is answered."""
 
-    # The task that runs this request, kept for cancellation. None while the request is queued.
-    # The result type is Any because the jsonrpcserver library may create the task.
-    task: asyncio.Task[Any] | None = None
-    is_executing = False
+    held_bytes = 0
 
-    def __init__(
-        self, name: str, handler: Handler, params: Params, call: Call, reply: _Reply, size: int
-    ) -> None:
-        self.name = name
-        self.handler = handler
-        self.params = params
+    def __init__(self, message: RpcRequest, call: Call, reply: _Reply) -> None:
+        self.message = message
         self.call = call
         self.reply = reply
-        self.size = size
-        self.key = _key(call)
+        # The type is part of the key, because the ids 1 and 1.0 differ.
+        self.key = None if call.request_id is None else (type(call.request_id), call.request_id)
 
 
 class _Batch:
@@ -399,74 +335,11 @@ class _Batch:
         return take
 
 
-@cache
-def load_library() -> ModuleType:
-    """Import jsonrpcserver without its unused parts: synchronous functions, HTTP server and jsonschema."""
-    synchronous = (
-        "default_deserializer default_validator dispatch dispatch_to_response dispatch_to_serializable"
-    )
-    unused: dict[str, dict[str, object]] = {
-        "jsonrpcserver.main": dict.fromkeys(synchronous.split()),
-        "jsonrpcserver.server": {"serve": None},
-    }
-    with left_out(unused):
-        import jsonrpcserver
-    return jsonrpcserver
-
-
-async def _through_library(request: _Request, begin: Callable[[_Request], None]) -> Raw | SidecarError:
-    """Call the method through jsonrpcserver, and return the encoded result or the error."""
-    library = load_library()
-
-    # This returns a jsonrpcserver.Result. It is annotated as Any because the library is imported lazily.
-    async def method(call: Call, /, *args: object, **kwargs: object) -> Any:
-        # jsonrpcserver runs this function in a new task. Record that task, so that cancelling the request
-        # raises CancelledError inside the RPC handler. The handler can then decide how to respond.
-        request.task = asyncio.current_task()
-        begin(request)
-        try:
-            outcome = request.handler(call, list(args) if args else kwargs)
-            result = _encoded(await outcome if inspect.isawaitable(outcome) else outcome, request.name)
-        except Exception as exc:  # every exception of a method must become an error response
-            error = _as_error(exc, request.name)
-            return library.Error(error.code, error.message, error)
-        return library.Success(result)
-
-    method.__signature__ = _ANY_PARAMS  # type: ignore[attr-defined]  # inspect.signature reads this
-    response = await library.async_dispatch_to_serializable(
-        {"jsonrpc": "2.0", "method": request.name, "params": request.params, "id": 0},
-        methods={request.name: method},
-        context=request.call,
-        deserializer=_unchanged,
-        validator=_unchanged,
-    )
-    if not isinstance(response, dict):
-        raise TypeError(f"jsonrpcserver returned {type(response).__name__}")
-    outcome = response.get("result") or response["error"]["data"]
-    if not isinstance(outcome, Raw | SidecarError):
-        raise TypeError(f"jsonrpcserver answered {request.name} itself")
-    return outcome
-
-
-# jsonrpcserver inspects the method's signature on every call. Precomputing the signature cuts the time of a
-# `topic.publish` request by about 14%.
-_ANY_PARAMS = inspect.signature(lambda call, /, *args, **kwargs: None)
-
-
-def _encoded(result: object, name: str) -> Raw:
-    if not isinstance(result, Raw):
-        raise TypeError(f"{name} returned {type(result).__name__}")
-    return result
-
-
-def _unchanged(value: Any) -> Any:  # uses Any to match the hook signatures of jsonrpcserver
-    return value
-
-
-def _as_error(exc: BaseException, name: str) -> SidecarError:
-    """Convert an exception to an RPC error. The text of an unexpected exception goes only to the log."""
-    if isinstance(exc, SidecarError):
-        return exc
+def _as_error(outcome: object, name: str) -> SidecarError:
+    """Convert anything but an encoded result to an RPC error. The text of a bug goes only to the log."""
+    if isinstance(outcome, SidecarError):
+        return outcome
+    exc = outcome if isinstance(outcome, BaseException) else TypeError(f"{type(outcome).__name__} returned")
     error_id = os.urandom(4).hex()
     _log.error("internal error %s in %s", error_id, name, exc_info=exc)
     return InternalError("internal error", error_id=error_id)

@@ -34,23 +34,26 @@ def load() -> None:
 
     import kukuri_sidecar.node.discovery.local
     import kukuri_sidecar.node.node
+    import kukuri_sidecar.rpc.library
     import kukuri_sidecar.wire.hashes
     import kukuri_sidecar.wire.ticket  # noqa: F401
-    from kukuri_sidecar.rpc.dispatch import load_library
     from kukuri_sidecar.rpc.methods import load as load_methods
     from kukuri_sidecar.rpc.schema import openrpc_json
 
     load_methods()
-    load_library()
     openrpc_json()
 
 
 class NodeTask:
-    """Starts and stops the node. ``on_crash`` is called if the node's task ends unexpectedly."""
+    """Starts and stops the node.
 
-    def __init__(self, on_crash: Callable[[], None]) -> None:
+    ``on_crash`` is called if the node's task ends unexpectedly, and ``on_loaded`` after the imports.
+    """
+
+    def __init__(self, on_crash: Callable[[], None], on_loaded: Callable[[], None] = lambda: None) -> None:
         self.node: Node | None = None
         self._on_crash = on_crash
+        self._on_loaded = on_loaded
         self._loop = asyncio.get_running_loop()
         self._loading: asyncio.Future[None] | None = None
         self._running: asyncio.Task[None] | None = None
@@ -125,6 +128,7 @@ class NodeTask:
             _log.exception("a module cannot be loaded")
             report = partial(loading.set_exception, exc)
         else:
+            self._loop.call_soon_threadsafe(self._on_loaded)
             report = partial(loading.set_result, None)
         gc.freeze()  # the imported modules are never freed, so let the garbage collector skip them
         self._loop.call_soon_threadsafe(report)

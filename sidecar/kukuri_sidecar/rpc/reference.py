@@ -84,8 +84,10 @@ Everybody who joins a topic of the same name is found automatically, on the loca
   time.
 - Ignore result fields, event types and enum values that you do not know: new versions may add them at any
   time. Only when something is removed or restricted does `api_version` increase.
-- A request or batch has at most 1 MiB, and a batch 1 to 50 requests. 32 requests are executed at the same
-  time and 256 more can wait; further ones fail with `limit_reached`.
+- A request or batch has at most 1 MiB, and a batch 1 to 50 requests. Requests start in the order in which
+  they arrive.
+- 288 calls may wait for the network: `peer.connect`, `peer.send`, `discovery.resolve`, `discovery.publish`
+  and `diagnostics.run`. Further ones fail with `limit_reached`; all other methods are still answered.
 - To cancel a request, send the notification `$/cancelRequest` with its id: `{"id": 7}`.
 - To end the process, call `shutdown` or close its stdin. After stdin is closed, it exits within 1.5 s.
 

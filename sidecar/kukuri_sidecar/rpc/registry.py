@@ -10,7 +10,7 @@ import inspect
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from types import UnionType
-from typing import Any, get_args, get_origin
+from typing import Any, Protocol, get_args, get_origin
 
 import msgspec
 from msgspec import Raw, Struct
@@ -25,13 +25,30 @@ _encoder = msgspec.json.Encoder()
 _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]*)`")
 
 
+class Handler(Protocol):
+    """What the dispatcher needs of a method. ``rpc`` explains ``early`` and ``waits``."""
+
+    early: bool
+    waits: bool
+    # The method does its work at once. If it returns an awaitable all the same, that waits in a line which
+    # has its own bound.
+    is_plain: bool
+
+    def __call__(self, call: Call, params: Params) -> Raw | Awaitable[Raw]:
+        """Execute one request. A SidecarError becomes the error response; any other exception is a bug."""
+        ...
+
+
 class Method:
     """One method of the API; call it with the parsed ``params`` of a request."""
 
-    __slots__ = ("_takes_params", "doc", "early", "errors", "handler", "is_plain", "name", "params", "result")
-
     def __init__(
-        self, name: str, handler: Callable[..., object], errors: tuple[type[SidecarError], ...], early: bool
+        self,
+        name: str,
+        handler: Callable[..., object],
+        errors: tuple[type[SidecarError], ...],
+        early: bool,
+        waits: bool,
     ) -> None:
         signature = inspect.signature(handler, eval_str=True)
         after_call = list(signature.parameters.values())[1:]
@@ -39,6 +56,7 @@ class Method:
         self.handler = handler
         self.errors = errors
         self.early = early
+        self.waits = waits
         self.params: type[Struct] = after_call[0].annotation if after_call else NoParams
         # The handler's result type: a Struct, or Raw for pre-encoded JSON. Either may be inside Awaitable.
         result: Any = signature.return_annotation
@@ -87,7 +105,7 @@ class Method:
 
 
 def rpc(
-    name: str, *, errors: Iterable[type[SidecarError]] = (), early: bool = False
+    name: str, *, errors: Iterable[type[SidecarError]] = (), early: bool = False, waits: bool = False
 ) -> Callable[[Callable[..., object]], Method]:
     """Declare an RPC method ``(call, params: SomeParams) -> SomeResult``; ``params`` is optional.
 
@@ -95,10 +113,11 @@ def rpc(
 
     With ``early=True``, the method works before ``initialize`` and never waits in the request queue. An early
     method written with plain ``def`` runs before the next request; an ``async def`` starts later, in a task.
+    ``waits=True`` marks an async method that waits for the network; such calls have a bound of their own.
     """
 
     def declare(handler: Callable[..., object]) -> Method:
-        return Method(name, handler, tuple(errors), early)
+        return Method(name, handler, tuple(errors), early, waits)
 
     return declare
 

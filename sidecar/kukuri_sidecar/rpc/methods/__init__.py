@@ -16,14 +16,13 @@ from kukuri_sidecar.rpc.registry import Method, table
 
 if TYPE_CHECKING:
     from kukuri_sidecar.rpc.call import Call
-    from kukuri_sidecar.rpc.dispatch import Handler
-    from kukuri_sidecar.rpc.registry import Params
+    from kukuri_sidecar.rpc.registry import Handler, Params
 
 
 class _NotLoaded:
     """Placeholder for a method that ``load`` has not imported yet; calling it raises NotInitialized."""
 
-    early = is_plain = False
+    early = waits = is_plain = False
 
     def __call__(self, call: Call, params: Params) -> NoReturn:
         raise NotInitialized("call initialize first")

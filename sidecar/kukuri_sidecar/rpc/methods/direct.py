@@ -56,7 +56,7 @@ class PeerSendResult(Result):
     ]
 
 
-@rpc("peer.send", errors=(*peer_connect.errors, MessageTooLarge, UnsupportedByPeer, NotDelivered))
+@rpc("peer.send", errors=(*peer_connect.errors, MessageTooLarge, UnsupportedByPeer, NotDelivered), waits=True)
 async def peer_send(call: Call, params: PeerSendParams) -> PeerSendResult:
     """Send a message to one peer, dialling it if necessary. No shared topic is needed.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta
@@ -26,6 +27,10 @@ from kukuri_sidecar.rpc.registry import rpc
 
 if TYPE_CHECKING:
     from kukuri_sidecar.node.discovery.publisher import SinkDisclosure
+
+# Further calls wait for a slot, because the DHT and the providers refuse look-ups beyond their own limits.
+PARALLEL_RESOLVES = 32
+_slots = asyncio.Semaphore(PARALLEL_RESOLVES)
 
 
 class DiscoveryResolveParams(Params):
@@ -181,7 +186,7 @@ class PrivacyDescribeResult(Result):
     withdraw: Annotated[str, Meta(description="How published data disappears again, as English text.")]
 
 
-@rpc("discovery.resolve", errors=(NoAddresses, Offline))
+@rpc("discovery.resolve", errors=(NoAddresses, Offline), waits=True)
 async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> DiscoveryResolveResult:
     """Look up the current addresses of an endpoint, querying all enabled discovery sources in parallel.
 
@@ -191,13 +196,14 @@ async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> Disco
     """
     endpoint_id = read_endpoint_id(params.endpoint_id)
     asked_by = call.request_id
-    resolved = await call.server.node.discovery.resolve(
-        endpoint_id,
-        params.sources,
-        timeout_s=params.timeout_ms / MS_PER_S,
-        until_first=params.until == "first",
-        request_id=asked_by if isinstance(asked_by, str | int) else None,
-    )
+    async with _slots:
+        resolved = await call.server.node.discovery.resolve(
+            endpoint_id,
+            params.sources,
+            timeout_s=params.timeout_ms / MS_PER_S,
+            until_first=params.until == "first",
+            request_id=asked_by if isinstance(asked_by, str | int) else None,
+        )
     return DiscoveryResolveResult(
         endpoint_id=endpoint_id.hex(),
         addresses=[
@@ -210,7 +216,7 @@ async def discovery_resolve(call: Call, params: DiscoveryResolveParams) -> Disco
     )
 
 
-@rpc("discovery.publish", errors=(NoAddresses, Offline))
+@rpc("discovery.publish", errors=(NoAddresses, Offline), waits=True)
 async def discovery_publish(call: Call, params: DiscoveryPublishParams) -> DiscoveryPublishResult:
     """Publish this node's addresses now, so that others can find it by its endpoint id.
 

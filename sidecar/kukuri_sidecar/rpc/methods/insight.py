@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Annotated, Literal
 
 from msgspec import Meta
@@ -13,6 +14,10 @@ from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.logs import LogLine
 from kukuri_sidecar.rpc.methods.values import MS_PER_S
 from kukuri_sidecar.rpc.registry import rpc
+
+# Further calls wait for a slot, because too many runs would exhaust the look-ups that they are to check.
+PARALLEL_DIAGNOSTICS = 32
+_slots = asyncio.Semaphore(PARALLEL_DIAGNOSTICS)
 
 
 class HealthGetResult(Health):
@@ -146,7 +151,7 @@ def metrics_get(call: Call, params: MetricsGetParams) -> MetricsGetResult:
     return MetricsGetResult(**asdict(figures), prometheus=text)
 
 
-@rpc("diagnostics.run")
+@rpc("diagnostics.run", waits=True)
 async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> DiagnosticsRunResult:
     """Find out why no peers are found or why connections fail.
 
@@ -157,14 +162,15 @@ async def diagnostics_run(call: Call, params: DiagnosticsRunParams) -> Diagnosti
     from kukuri_sidecar.node.diagnostics.examination import examine
 
     asked_by = call.request_id
-    results, report = await examine(
-        call.server.node,
-        call.server.node.insight,
-        wanted=params.checks,
-        timeout_s=params.timeout_ms / MS_PER_S,
-        request_id=asked_by if isinstance(asked_by, str | int) else None,
-        with_report=params.report,
-    )
+    async with _slots:
+        results, report = await examine(
+            call.server.node,
+            call.server.node.insight,
+            wanted=params.checks,
+            timeout_s=params.timeout_ms / MS_PER_S,
+            request_id=asked_by if isinstance(asked_by, str | int) else None,
+            with_report=params.report,
+        )
     return DiagnosticsRunResult(
         results=[
             CheckResult(

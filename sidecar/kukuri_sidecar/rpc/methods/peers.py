@@ -266,6 +266,7 @@ class PeerListResult(Result):
         RelayUnavailable,
         UdpBlocked,
     ),
+    waits=True,
 )
 async def peer_connect(call: Call, params: PeerConnectParams) -> PeerConnectResult:
     """Connect to a peer, or return the existing connection.

@@ -1,0 +1,71 @@
+"""Runs requests through jsonrpcserver, which looks up the method, binds the params and calls it.
+
+Its ``dispatch`` functions also parse and encode, but then fail 7 of our 22 conformance cases and need
+jsonschema, so we enter one step below them, at ``dispatch_request``.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import UNSET
+
+from kukuri_sidecar.errors import InternalError, SidecarError
+from kukuri_sidecar.left_out import left_out
+from kukuri_sidecar.rpc.call import Call
+from kukuri_sidecar.rpc.messages import RpcRequest
+from kukuri_sidecar.rpc.registry import Handler
+
+_MAIN = "default_deserializer default_validator dispatch dispatch_to_response dispatch_to_serializable"
+with left_out({"jsonrpcserver.main": dict.fromkeys(_MAIN.split()), "jsonrpcserver.server": {"serve": None}}):
+    from jsonrpcserver import Error, Result, Success, async_dispatcher, dispatcher
+    from jsonrpcserver.request import Request
+    from jsonrpcserver.sentinels import NOID
+    from oslash.either import Left
+
+
+class Library:
+    """The method table in jsonrpcserver's form."""
+
+    def __init__(self, handlers: Mapping[str, Handler]) -> None:
+        self._methods = {name: _method(handler) for name, handler in handlers.items()}
+        self._async = {name for name, method in self._methods.items() if inspect.iscoroutinefunction(method)}
+
+    def call(self, message: RpcRequest, call: Call) -> object:
+        """Return what the method returns or raises, or an awaitable of that."""
+        request = Request(message.method, message.params, NOID if message.id is UNSET else message.id)
+        if request.method in self._async:
+            return self._call_async(request, call)
+        return _outcome(dispatcher.dispatch_request(self._methods, call, request)[1])
+
+    async def _call_async(self, request: Request, call: Call) -> object:
+        return _outcome((await async_dispatcher.dispatch_request(self._methods, call, request))[1])
+
+
+def _method(handler: Handler) -> Any:  # Any: one of two function types, with a ``__signature__``
+    def at_once(call: Call, /, *args: object, **kwargs: object) -> Result:
+        try:
+            return Success(handler(call, list(args) or kwargs))
+        except Exception as exc:  # the library would put the text of a bug into its result
+            return _error(exc)
+
+    async def waiting(call: Call, /, *args: object, **kwargs: object) -> Result:
+        try:
+            outcome = handler(call, list(args) or kwargs)
+            return Success(await outcome if inspect.isawaitable(outcome) else outcome)
+        except Exception as exc:  # as above
+            return _error(exc)
+
+    method: Any = at_once if handler.is_plain or handler.early else waiting
+    method.__signature__ = inspect.signature(method)  # otherwise the library computes it for every request
+    return method
+
+
+def _error(exc: Exception) -> Result:
+    return Error(exc.code if isinstance(exc, SidecarError) else InternalError.code, str(exc), exc)
+
+
+def _outcome(result: Any) -> object:  # Any: the library's ``Either`` has no public accessors
+    return result._error.data if isinstance(result, Left) else result._value.result
