@@ -14,7 +14,7 @@ ONE_FILE = "--one-file" in sys.argv  # for Tauri's externalBin: unpacks itself a
 analysis = Analysis(
     ["../sidecar/kukuri_sidecar/__main__.py"],
     pathex=["../sidecar"],
-    datas=[("../rpc-schema/openrpc.json", "kukuri_sidecar/rpc")],
+    datas=[("../rpc-schema/openrpc.json", "kukuri_sidecar/rpc/schema")],
     # anyio reads its own sources to import its parts lazily.
     module_collection_mode={"anyio": "pyz+py"},
     # Imported by name, or from inside extension modules, where PyInstaller cannot see it.

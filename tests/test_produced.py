@@ -4,7 +4,7 @@ import pytest
 
 import produced
 from kukuri_sidecar.events import EVENTS
-from kukuri_sidecar.rpc import schema
+from kukuri_sidecar.rpc.schema.document import error_kinds
 from lab.net import CAN_RUN
 
 IN_THE_LAB = {"udp_blocked"}  # needs a firewall and an emulated network
@@ -17,6 +17,6 @@ def test_everything_that_is_declared_was_produced(pytestconfig: pytest.Config) -
     elif not produced.is_whole_run:
         pytest.skip("only a run of the whole suite can tell")
     declared = {str(event.__struct_config__.tag) for event in EVENTS}
-    kinds = {error.kind for error in schema.error_kinds()}
+    kinds = {error.kind for error in error_kinds()}
     assert declared - produced.EVENTS == set()
     assert kinds - produced.KINDS == (set() if CAN_RUN else IN_THE_LAB)

@@ -9,11 +9,11 @@ from typing import Any
 
 import anyio
 
-from kukuri_sidecar.rpc import schema
+from kukuri_sidecar.rpc.schema.document import error_kinds
 from peers.sidecar import DEADLINE_S, Json, RpcError, Sidecar, sidecar
 
 POLL_S = 0.02  # reads have no side effects ; used only where no event tells
-DOCUMENTED = {error.kind: (error.code, error.retryable) for error in schema.error_kinds()}
+DOCUMENTED = {error.kind: (error.code, error.retryable) for error in error_kinds()}
 
 
 @asynccontextmanager

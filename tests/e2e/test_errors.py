@@ -12,7 +12,7 @@ import pytest
 
 from e2e.hosts import DOCUMENTED, black_hole, close_stdin, nodes, peer_info, refusal, refused
 from kukuri_sidecar import common_types
-from kukuri_sidecar.rpc import schema
+from kukuri_sidecar.rpc.schema.document import error_kinds, openrpc
 from kukuri_sidecar.wire.addr import EndpointAddr
 from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.ticket import encode_ticket
@@ -550,7 +550,7 @@ async def test_more_messages_per_second_than_allowed() -> None:
 
 async def test_every_kind_that_the_schema_names_is_provoked() -> None:
     """Of the common errors and of every method's own."""
-    document = schema.openrpc()
+    document = openrpc()
     references = document["x-common-errors"] + [e for method in document["methods"] for e in method["errors"]]
     named = {reference["$ref"].rpartition("/")[2] for reference in references}
     assert named <= set(DOCUMENTED)
@@ -560,6 +560,6 @@ async def test_every_kind_that_the_schema_names_is_provoked() -> None:
 
 @pytest.mark.parametrize(("kind", "path"), ELSEWHERE.items())
 def test_the_other_tests_are_there(kind: str, path: str) -> None:
-    (error,) = [error for error in schema.error_kinds() if error.kind == kind]
+    (error,) = [error for error in error_kinds() if error.kind == kind]
     text = (ROOT / path).read_text()
     assert kind in text or error.__name__ in text

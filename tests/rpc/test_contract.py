@@ -9,13 +9,13 @@ from typing import Any
 import jsonschema
 import pytest
 
-from kukuri_sidecar.rpc import schema
+from kukuri_sidecar.rpc.schema.document import openrpc
 from rpc.process import Host
 from schema_values import Values
 
 Json = Any  # any JSON value
 
-DOCUMENT: Json = schema.openrpc()
+DOCUMENT: Json = openrpc()
 SHAPES: Json = DOCUMENT["components"]["schemas"]
 METHODS: Json = {method["name"]: method for method in DOCUMENT["methods"]}
 COMMON = {ref["$ref"].rpartition("/")[2] for ref in DOCUMENT["x-common-errors"]}

@@ -4,12 +4,13 @@ import re
 
 import pytest
 
-from kukuri_sidecar.rpc import schema
-from kukuri_sidecar.rpc.reference import _pretty
+from kukuri_sidecar.rpc.schema.document import openrpc
+from kukuri_sidecar.rpc.schema.generated import files
+from kukuri_sidecar.rpc.schema.reference import _pretty
 from rpc.process import ROOT
 
-PAGE = schema.files(ROOT / "rpc-schema")["README.md"].decode()
-DOCUMENT = schema.openrpc()
+PAGE = files(ROOT / "rpc-schema")["README.md"].decode()
+DOCUMENT = openrpc()
 
 
 def section(title: str) -> str:

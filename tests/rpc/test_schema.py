@@ -13,14 +13,16 @@ import pytest
 from kukuri_sidecar import common_types, errors, events
 from kukuri_sidecar.node import states
 from kukuri_sidecar.node.topics.envelopes import Mode
-from kukuri_sidecar.rpc import logs, schema
+from kukuri_sidecar.rpc import logs
 from kukuri_sidecar.rpc.methods import METHODS, contract
+from kukuri_sidecar.rpc.schema.document import COMMON_ERRORS, error_kinds, openrpc, openrpc_json, schema_hash
+from kukuri_sidecar.rpc.schema.generated import stale
 from rpc.process import REAL, ROOT
 
 Json = Any  # any JSON value
 
 SCHEMA = ROOT / "rpc-schema"
-DOCUMENT: Json = schema.openrpc()
+DOCUMENT: Json = openrpc()
 
 
 def run(*arguments: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
@@ -29,7 +31,7 @@ def run(*arguments: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_checked_in_files_are_current() -> None:
-    assert schema.stale(SCHEMA) == [], "run: make schema"
+    assert stale(SCHEMA) == [], "run: make schema"
 
 
 def test_the_command_writes_compares_and_prints_the_same(tmp_path: Path) -> None:
@@ -116,8 +118,8 @@ def test_params_refuse_unknown_keys() -> None:
 
 def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
     """The order of sets, the hash seed and the environment have no influence."""
-    document = schema.openrpc_json()
-    assert re.fullmatch("[0-9a-f]{16}", schema.schema_hash(document))
+    document = openrpc_json()
+    assert re.fullmatch("[0-9a-f]{16}", schema_hash(document))
     other = subprocess.run(
         [*REAL, "--openrpc"],
         capture_output=True,
@@ -129,12 +131,12 @@ def test_the_document_and_its_hash_are_the_same_in_every_process() -> None:
 
 
 def test_every_error_kind_is_listed_once_with_its_code() -> None:
-    kinds = schema.error_kinds()
+    kinds = error_kinds()
     assert len({error.kind for error in kinds}) == len({error.code for error in kinds}) == len(kinds)
     declared = {one.kind for one in vars(errors).values() if isinstance(one, type) and "kind" in vars(one)}
     assert declared - {"internal_error"} <= {error.kind for error in kinds}
     for method in contract().values():
-        assert not set(method.errors) & set(schema.COMMON_ERRORS), f"{method.name} lists a common error"
+        assert not set(method.errors) & set(COMMON_ERRORS), f"{method.name} lists a common error"
 
 
 def test_enums_are_those_of_the_node() -> None:

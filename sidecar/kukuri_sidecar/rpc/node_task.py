@@ -38,7 +38,7 @@ def load() -> None:
     import kukuri_sidecar.wire.hashes
     import kukuri_sidecar.wire.ticket  # noqa: F401
     from kukuri_sidecar.rpc.methods import load as load_methods
-    from kukuri_sidecar.rpc.schema import openrpc_json
+    from kukuri_sidecar.rpc.schema.document import openrpc_json
 
     load_methods()
     openrpc_json()

@@ -1,8 +1,4 @@
-"""Generates the OpenRPC document, TypeScript and Python types, and API reference in ``rpc-schema/``.
-
-``rpc.discover`` and ``--openrpc`` return the same OpenRPC document. ``schema --check`` verifies that the
-files are up to date. This module is imported on demand.
-"""
+"""Builds the OpenRPC document, which ``rpc.discover`` and ``--openrpc`` return."""
 
 from __future__ import annotations
 
@@ -107,7 +103,7 @@ def openrpc() -> Json:
 @cache
 def openrpc_json() -> bytes:
     """Return the OpenRPC document as compact JSON. This is the result of `rpc.discover`."""
-    prepared = _read(PREPARED)
+    prepared = read_if_present(PREPARED)
     return msgspec.json.encode(openrpc()) if prepared is None else msgspec.json.format(prepared, indent=-1)
 
 
@@ -120,42 +116,6 @@ def error_kinds() -> list[type[SidecarError]]:
     """Return every error class that the host application may receive, sorted by error code."""
     found = {error.kind: error for error in _leaves(SidecarError)}
     return sorted(found.values(), key=lambda error: error.code)
-
-
-def files(directory: Path | None = None) -> dict[str, bytes]:
-    """Generate the files of ``rpc-schema/`` and return their contents, keyed by file name.
-
-    The API reference takes its examples from ``directory``/examples.
-    """
-    from kukuri_sidecar.rpc.python_stub import stub
-    from kukuri_sidecar.rpc.reference import reference
-    from kukuri_sidecar.rpc.typescript import declarations
-
-    document = openrpc()
-    transcripts = sorted((directory / "examples").glob("*.jsonl")) if directory else []
-    docs = {name: method.doc for name, method in contract().items()}
-    return {
-        "README.md": reference(document, docs, (path.read_text() for path in transcripts)).encode(),
-        "config.schema.json": _pretty(msgspec.json.schema(Config)),
-        "kukuri_sidecar.d.ts": declarations(document).encode(),
-        "kukuri_sidecar.pyi": stub(document).encode(),
-        "openrpc.json": _pretty(document),
-    }
-
-
-def write(directory: Path) -> list[str]:
-    """Write the generated schema files to ``directory``; return the names of the files that changed."""
-    changed = stale(directory)
-    directory.mkdir(exist_ok=True)
-    for name, content in files(directory).items():
-        if name in changed:
-            (directory / name).write_bytes(content)
-    return changed
-
-
-def stale(directory: Path) -> list[str]:
-    """Return the names of the generated files in ``directory`` that are missing or out of date."""
-    return [name for name, content in files(directory).items() if _read(directory / name) != content]
 
 
 # --- Helpers that build the OpenRPC document ---------------------------------------------------------------
@@ -236,11 +196,8 @@ def _leaves(error: type[SidecarError]) -> Iterator[type[SidecarError]]:
         yield from _leaves(child)
 
 
-def _pretty(value: Json) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n"
-
-
-def _read(path: Path) -> bytes | None:
+def read_if_present(path: Path) -> bytes | None:
+    """Return the content of a file, or None if it cannot be read."""
     try:
         return path.read_bytes()
     except OSError:
