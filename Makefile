@@ -108,7 +108,7 @@ check: setup ##* format, lint, types, import rules, schema drift, dead links
 	$(BIN)/ruff check .
 	@# Each system has a cache of its own: one for all would be thrown away at every run.
 	printf '%s\n' linux win32 darwin | xargs -P 3 -I SYSTEM $(BIN)/mypy --platform SYSTEM --cache-dir .mypy_cache/SYSTEM
-	$(BIN)/lint-imports --no-logo
+	PYTHONPATH=sidecar:packages/python $(BIN)/lint-imports --no-logo
 	$(PY) -m kukuri_sidecar schema --check
 	$(PY) build/check_docs.py
 

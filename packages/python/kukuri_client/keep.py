@@ -4,19 +4,31 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, Protocol
 
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S
+from kukuri_client.session import TIMEOUT_S, Session
 from kukuri_client.subscription import Subscription
 from kukuri_client.waiting import Waiters
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from kukuri_client.client import Sidecar
     from kukuri_client.schema import Call, EventsSubscribeParams
+
+
+class _Process(Protocol):
+    """The part of ``Sidecar`` that the supervisor uses."""
+
+    _session: Session
+
+    @property
+    def pid(self) -> int: ...
+    def wait(self) -> Exception: ...
+    def close(self) -> int: ...
+    def _request(self, method: str, params: Mapping[str, object], timeout_s: float) -> Any: ...
 
 
 class KeptSidecar:
@@ -24,14 +36,14 @@ class KeptSidecar:
 
     def __init__(
         self,
-        spawn: Callable[[], Sidecar],
-        prepare: Callable[[Sidecar], object],
+        spawn: Callable[[], _Process],
+        prepare: Callable[[Any], object],  # it takes what `spawn` returns
         on_down: OnDown,
         first_pause_s: float,
     ) -> None:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._waiters = Waiters()
-        self._restarts: Restarts[Sidecar] = Restarts(first_pause_s, self._waiters.wake)
+        self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
         self._keeper = threading.Thread(target=self._keep, name="kukuri-sidecar-keeper", daemon=True)
 
     @property
@@ -100,7 +112,7 @@ class KeptSidecar:
     def _wait(self) -> Exception:
         process = self._restarts.latest
         assert process is not None
-        with process:
+        with closing(process):
             return process.wait()
 
     def _keep(self) -> None:

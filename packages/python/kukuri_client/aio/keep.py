@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 import anyio
 from anyio.abc import TaskGroup
@@ -12,13 +12,25 @@ from anyio.abc import TaskGroup
 from kukuri_client.aio.subscription import AsyncSubscription
 from kukuri_client.aio.tasks import AsyncWaiters, background
 from kukuri_client.restarts import OnDown, Restarts
-from kukuri_client.session import TIMEOUT_S
+from kukuri_client.session import TIMEOUT_S, Session
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-    from kukuri_client.aio.client import AsyncSidecar
     from kukuri_client.schema import AsyncCall, EventsSubscribeParams
+
+
+class _Process(Protocol):
+    """The part of ``AsyncSidecar`` that the supervisor uses."""
+
+    _session: Session
+
+    @property
+    def pid(self) -> int: ...
+    async def wait(self) -> Exception: ...
+    async def close(self) -> int: ...
+    async def _start(self, tasks: TaskGroup) -> None: ...
+    async def _request(self, method: str, params: Mapping[str, object], timeout_s: float) -> Any: ...
 
 
 class AsyncKeptSidecar:
@@ -26,14 +38,14 @@ class AsyncKeptSidecar:
 
     def __init__(
         self,
-        spawn: Callable[[], AsyncSidecar],
-        prepare: Callable[[AsyncSidecar], Awaitable[object]],
+        spawn: Callable[[], _Process],
+        prepare: Callable[[Any], Awaitable[object]],  # it takes what `spawn` returns
         on_down: OnDown,
         first_pause_s: float,
     ) -> None:
         self._spawn, self._prepare, self._on_down = spawn, prepare, on_down
         self._waiters = AsyncWaiters()
-        self._restarts: Restarts[AsyncSidecar] = Restarts(first_pause_s, self._waiters.wake)
+        self._restarts: Restarts[_Process] = Restarts(first_pause_s, self._waiters.wake)
 
     @property
     def pid(self) -> int | None:
@@ -80,7 +92,7 @@ class AsyncKeptSidecar:
         finally:
             self._restarts.end_feeds()
 
-    async def _launch(self, tasks: TaskGroup) -> AsyncSidecar:
+    async def _launch(self, tasks: TaskGroup) -> _Process:
         process = self._spawn()
         await process._start(tasks)
         try:
@@ -92,7 +104,7 @@ class AsyncKeptSidecar:
         self._restarts.on_prepared()
         return process
 
-    async def _keep(self, tasks: TaskGroup, first: AsyncSidecar) -> None:
+    async def _keep(self, tasks: TaskGroup, first: _Process) -> None:
         reason = await _wait_and_close(first)
         while not self._restarts.is_closed:
             pause_s = self._restarts.next_pause_s()
@@ -106,7 +118,7 @@ class AsyncKeptSidecar:
                 reason = exc
 
 
-async def _wait_and_close(process: AsyncSidecar) -> Exception:
+async def _wait_and_close(process: _Process) -> Exception:
     reason = await process.wait()
     await process.close()
     return reason
