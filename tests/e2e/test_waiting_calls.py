@@ -108,7 +108,7 @@ async def test_a_receiver_that_reads_late_refuses_none_of_the_pending_sends() ->
 async def test_as_many_look_ups_as_may_wait_all_reach_the_provider() -> None:
     """They are more than the providers' open questions, so some must wait for a slot."""
     async with nodes(1) as (ours,):
-        await ours.call("provider.register", name="directory", can=["resolve"])
+        await ours.call("provider.register", name="directory", kinds=["resolve"])
         calls = [
             await ours.send("discovery.resolve", endpoint_id=secrets.token_hex(32), timeout_ms=LONG_MS)
             for _ in range(BOUND)
