@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
+from itertools import islice
 from math import inf
 from typing import Protocol
 
@@ -29,6 +30,7 @@ GREET_AGAIN_S = 1.0
 GREETINGS = 5
 REDIAL_S = 0.5  # Minimum interval between dials. It prevents a busy loop if the peer keeps disconnecting.
 CONGESTED_S = 0.05  # If the connection is congested or in doubt, we retry sending after this long.
+WINDOW = 32  # Messages in flight to one peer; with more, a slow receiver would answer `busy`.
 
 
 class SenderOwner(Protocol):
@@ -167,7 +169,9 @@ class DirectSender:
         return now + GREET_AGAIN_S
 
     def _transmit(self, link: Link, now: float) -> float:
-        for message in [message for message, number in self._pending.items() if number is None]:
+        for message in [
+            message for message, number in islice(self._pending.items(), WINDOW) if number is None
+        ]:
             if wait_s := self._owner.rate.wait_s(now):
                 return now + wait_s
             frame = DirectMessage(self._number + 1, message.message_id, message.after, message.payload)
@@ -187,3 +191,5 @@ class DirectSender:
         self._timers.cancel(message)
         if not self._pending:
             self._owner.peers.leases.release(self._peer, self)
+        elif len(self._pending) >= WINDOW:
+            self._timers.set(self, anyio.current_time(), self._advance)
