@@ -120,3 +120,12 @@ async def test_as_many_look_ups_as_may_wait_all_reach_the_provider() -> None:
         for call in calls:
             details = await refusal(ours, "no_addresses", call)
             assert "limit_reached" not in details["source_errors"].values()
+
+
+async def test_dials_to_many_dead_peers_do_not_hold_up_one_to_a_live_peer() -> None:
+    with black_hole() as address:
+        async with nodes(2, config={"connect": {"timeout_ms": LONG_MS}}) as (ours, theirs):
+            for _ in range(BOUND - 1):
+                await ours.send("peer.connect", peer=dead(address).endpoint_id, timeout_ms=LONG_MS)
+            await ours.call("peer.connect", peer=theirs.address, timeout_ms=LONG_MS)
+            assert (await limits(ours))["host_dials"]["used"] == BOUND - 1

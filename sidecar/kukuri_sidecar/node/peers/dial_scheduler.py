@@ -11,6 +11,7 @@ from math import inf
 
 import anyio
 from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint
 
 from kukuri_sidecar.errors import DnsFailure, NoAddresses, SidecarError
 from kukuri_sidecar.net.hosts import resolve_host
@@ -28,8 +29,9 @@ from kukuri_sidecar.proto.core import Rng
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.ids import EndpointId
 
-# The host's dials have as many slots again, so that addresses from strangers cannot hold them up.
 MAX_PARALLEL_DIALS = 8
+# Every call that may wait for the network has a slot, so that no dead peer holds up the host's other dials.
+MAX_HOST_DIALS = 288
 # If a peer is already being dialled, the connectivity check waits this long for that dial before it starts
 # another. The value covers three round trips on a bad network.
 HEALTHY_DIAL_S = 1.0
@@ -82,7 +84,8 @@ class DialScheduler:
         self._unreachable = unreachable
         self._tasks: TaskGroup | None = None
         self._slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
-        self._host_slots = anyio.CapacityLimiter(MAX_PARALLEL_DIALS)
+        self._host_slots = anyio.CapacityLimiter(MAX_HOST_DIALS)
+        self._starting = anyio.Lock()
 
     def configure(self, config: Config) -> None:
         """Store the new configuration for future dials."""
@@ -103,8 +106,10 @@ class DialScheduler:
 
     def fill(self) -> dict[str, tuple[int, int]]:
         """Return the usage of each resource limit, as limit name -> (used, maximum)."""
-        busiest = max(self._slots.borrowed_tokens, self._host_slots.borrowed_tokens)
-        return {"parallel_dials": (busiest, MAX_PARALLEL_DIALS)}
+        return {
+            "parallel_dials": (self._slots.borrowed_tokens, MAX_PARALLEL_DIALS),
+            "host_dials": (self._host_slots.borrowed_tokens, MAX_HOST_DIALS),
+        }
 
     def start(
         self,
@@ -270,6 +275,10 @@ class DialScheduler:
     ) -> Connection | None:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
         async with self._host_slots if dial.is_urgent else self._slots:
+            async with (
+                self._starting
+            ):  # One dial starts per event loop iteration, as each takes milliseconds.
+                await checkpoint()
             if is_here():
                 return None
             can_search = dial.by_relay and not dial.only_relay and self._searches.may_begin(peer)

@@ -21,6 +21,7 @@ SEARCH_TIMEOUT_S = 15.0  # The timeout leaves room for a public DHT lookup, whic
 # about 30 DHT nodes.
 SEARCH_PAUSE_MIN_S = 0.5
 SEARCH_PAUSE_MAX_S = 300.0  # Maximum backoff between lookups of one peer.
+PARALLEL_SEARCHES = 16  # Further dials wait for their lookup, so that no source refuses it.
 
 
 class Finder(Protocol):
@@ -47,6 +48,7 @@ class PeerSearches:
         self._config = config
         self._rng = rng
         self._learn = learn
+        self._slots = anyio.Semaphore(PARALLEL_SEARCHES)
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration."""
@@ -72,5 +74,6 @@ class PeerSearches:
             if not hosts and self._config.relay.mode == "disabled":
                 relays.add(discovered.provenance)
 
-        errors = await self.finder.find(endpoint_id, found, SEARCH_TIMEOUT_S)
+        async with self._slots:
+            errors = await self.finder.find(endpoint_id, found, SEARCH_TIMEOUT_S)
         return errors | dict.fromkeys(sorted(relays), RelayUnavailable.kind)

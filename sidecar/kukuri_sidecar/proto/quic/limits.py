@@ -17,8 +17,8 @@ class QuicLimits(Struct, frozen=True):
     max_connections_per_ip: int = 8
     # Limit on inbound relayed connections, so that they cannot crowd out direct connections.
     max_relayed: int = 25
-    # Safety limit on concurrent dials. The node's dial scheduler starts only 16 at a time.
-    max_dials: int = 24
+    # Safety limit on concurrent dials. The node's dial scheduler stays below it.
+    max_dials: int = 304
     # Limit on the addresses that one dial tries, enough for 8 from each of four discovery mechanisms.
     max_candidates: int = 32
 
