@@ -485,7 +485,7 @@ export interface HistoryParams {
   hours?: number;
   /** Maximum number of messages. Default: 1000. */
   max_messages?: number;
-  /** Maximum size of all messages: their payloads and 115 bytes each. Default: 4194304. */
+  /** Maximum size of all messages: their payloads and 115 bytes each, or 219 if private. Default: 4194304. */
   max_bytes?: number;
 }
 
@@ -599,6 +599,8 @@ export interface LimitsConfig {
 export interface LocalConfig {
   /** Names of the network interfaces to use. Empty: all. Default: []. */
   interfaces?: Array<string>;
+  /** true: ask plain iroh nodes on the local network whether they are in a topic that has no neighbour and no secret. That tells them the topic's id. Default: false. */
+  probe_iroh_nodes?: boolean;
 }
 
 /** Log output on stderr and in `log.get`. */
@@ -1206,7 +1208,7 @@ export interface RendezvousFigures {
 export interface RendezvousParams {
   /** `announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration. Default: null. */
   schemes?: Array<"announce" | "provider" | "tracker"> | null;
-  /** Find only members that use the same secret, in standard base64. null: everybody who knows the topic. Default: null. */
+  /** Find only members that use the same secret, in standard base64. This hides a topic but does not lock it; `password` does. null: everybody who knows the topic. Default: null. */
   secret_b64?: string | null;
 }
 
@@ -1374,6 +1376,8 @@ export interface TopicInfo {
   lagged: number;
   /** Error kind of the last failure to reach a member; null after a success. */
   last_error: string | null;
+  /** `public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them. */
+  access: "keeper" | "private" | "public";
 }
 
 /** Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`. */
@@ -1393,7 +1397,21 @@ export interface TopicInvalidEvent {
   limit?: number | null;
 }
 
-/** Params of `topic.join`. Give exactly one of `topic` and `topic_id`. */
+/** Params of `topic.invite`. */
+export interface TopicInviteParams {
+  /** A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned. */
+  topic_id: string;
+  /** `member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members. Default: "member". */
+  role?: "keeper" | "member";
+}
+
+/** Result of `topic.invite`. */
+export interface TopicInviteResult {
+  /** The string for `topic.join`. That of a private topic is a secret. */
+  invitation: string;
+}
+
+/** Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`. */
 export interface TopicJoinParams {
   /** Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter. Default: null. */
   topic?: string | null;
@@ -1417,6 +1435,12 @@ export interface TopicJoinParams {
   author_per_s?: number | null;
   /** Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole. Default: null. */
   history?: HistoryParams | null;
+  /** Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not. Default: null. */
+  password?: string | null;
+  /** Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label. Default: null. */
+  key_hex?: string | null;
+  /** A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned. Default: null. */
+  invitation?: string | null;
 }
 
 /** Result of `topic.join`. A `topic.state` event follows when the first neighbour is found. */
@@ -1433,6 +1457,10 @@ export interface TopicJoinResult {
   created: boolean;
   /** A warning in English if the name begins or ends with a space, is not NFC or holds invisible characters. The name is used unchanged. Always null with `derive` `folded`. */
   note: string | null;
+  /** The topic's name, also from an invitation; null: it has none. */
+  name: string | null;
+  /** `public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them. */
+  access: "keeper" | "private" | "public";
 }
 
 /** Params of `topic.leave`. */
@@ -1634,6 +1662,8 @@ export interface Methods {
   "topic.list": { params: TopicListParams; result: TopicListResult };
   /** Read the stored messages of a joined or paused topic, including those that this node sent. */
   "topic.history": { params: TopicHistoryParams; result: TopicHistoryResult };
+  /** Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial. */
+  "topic.invite": { params: TopicInviteParams; result: TopicInviteResult };
   /** Report the health of the node's components: network, discovery, peers, topics and messages. */
   "health.get": { params: NoParams; result: HealthGetResult };
   /** Return all counters and gauges, and the current usage of each resource limit. */

@@ -452,7 +452,7 @@ class HistoryParams(TypedDict, total=False):
     max_messages: int
     """Maximum number of messages."""
     max_bytes: int
-    """Maximum size of all messages: their payloads and 115 bytes each."""
+    """Maximum size of all messages: their payloads and 115 bytes each, or 219 if private."""
 
 class IdentityDuplicateEvent(EventHeader, total=False):
     """Two running processes use the same endpoint id, usually because a profile folder was copied. Each process receives only some of the messages. Stop one process, or give it a new profile folder. This event repeats at most once every 5 minutes."""
@@ -555,6 +555,8 @@ class LocalConfig(TypedDict, total=False):
     """Discovery on the local network by multicast."""
     interfaces: list[str]
     """Names of the network interfaces to use. Empty: all."""
+    probe_iroh_nodes: bool
+    """true: ask plain iroh nodes on the local network whether they are in a topic that has no neighbour and no secret. That tells them the topic's id."""
 
 class LogConfig(TypedDict, total=False):
     """Log output on stderr and in `log.get`."""
@@ -1115,7 +1117,7 @@ class RendezvousParams(TypedDict, total=False):
     schemes: list[Literal["announce", "provider", "tracker"]] | None
     """`announce`: members publish their IP addresses in the Mainline DHT, and their endpoint ids while `publish.dht` publishes a relay for them. `tracker`: members publish their endpoint ids there, compatible with the Rust crate distributed-topic-tracker (use `derive` `sha512`). `provider`: ask the registered providers. []: no search. null: the schemes of `rendezvous.schemes` in the configuration."""
     secret_b64: str | None
-    """Find only members that use the same secret, in standard base64. null: everybody who knows the topic."""
+    """Find only members that use the same secret, in standard base64. This hides a topic but does not lock it; `password` does. null: everybody who knows the topic."""
 
 class ResolvedAddress(TypedDict, total=False):
     """One address at which the endpoint may be reachable."""
@@ -1270,6 +1272,8 @@ class TopicInfo(TypedDict, total=False):
     """Number of events of this topic that were lost because the application read too slowly."""
     last_error: Required[str | None]
     """Error kind of the last failure to reach a member; null after a success."""
+    access: Required[Literal["keeper", "private", "public"]]
+    """`public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them."""
 
 class TopicInvalidEvent(EventHeader, total=False):
     """Messages of a topic were rejected. This event is sent for the first rejection, for every 100th rejection, and for the first rejection with reason `too_large`."""
@@ -1287,8 +1291,20 @@ class TopicInvalidEvent(EventHeader, total=False):
     limit: int | None
     """For `too_large`: `max_message_bytes` of the topic on this node. Otherwise null."""
 
+class TopicInviteParams(TypedDict, total=False):
+    """Params of `topic.invite`."""
+    topic_id: Required[str]
+    """A topic id: 32 bytes, as 64 hex digits. Pasted text is cleaned."""
+    role: Literal["keeper", "member"]
+    """`member`: may read, write and invite. `keeper`: may check, store and forward a private topic's messages, but neither read nor write them. A public topic has only members."""
+
+class TopicInviteResult(TypedDict, total=False):
+    """Result of `topic.invite`."""
+    invitation: Required[str]
+    """The string for `topic.join`. That of a private topic is a secret."""
+
 class TopicJoinParams(TypedDict, total=False):
-    """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
+    """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
     topic: str | None
     """Name of the topic, 1 to 256 bytes of UTF-8. Everybody who joins the same name is in the same topic. Unless `derive` is `folded`, the exact bytes are hashed, as Rust programs do: case, spaces and Unicode normalisation all matter."""
     derive: Literal["blake3", "folded", "kukuri_hint", "sha512"]
@@ -1311,6 +1327,12 @@ class TopicJoinParams(TypedDict, total=False):
     """Signed messages per second that one author, this node included, may publish in the topic; give all members the same value. A faster author is heard at about this rate, with gaps. 0: only `limits` apply. null: keep the setting, which is 0 for a new topic."""
     history: HistoryParams | None
     """Keep the topic's messages, fetch missed ones from neighbours, and give them to neighbours that ask. Needs mode `signed`, otherwise the error is `mode_mismatch`. null: keep the setting, which is off for a new topic. A new value replaces the old one as a whole."""
+    password: str | None
+    """Join the private topic that `topic` and this password determine; another password is another topic. Case and spaces matter, Unicode normalisation does not."""
+    key_hex: str | None
+    """Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is then only a label."""
+    invitation: str | None
+    """A result of `topic.invite`. It supplies the topic, members to dial and, for a new topic, the options that the call leaves out. Pasted text is cleaned."""
 
 class TopicJoinResult(TypedDict, total=False):
     """Result of `topic.join`. A `topic.state` event follows when the first neighbour is found."""
@@ -1326,6 +1348,10 @@ class TopicJoinResult(TypedDict, total=False):
     """true: the topic is new. false: it was joined or paused before."""
     note: Required[str | None]
     """A warning in English if the name begins or ends with a space, is not NFC or holds invisible characters. The name is used unchanged. Always null with `derive` `folded`."""
+    name: Required[str | None]
+    """The topic's name, also from an invitation; null: it has none."""
+    access: Required[Literal["keeper", "private", "public"]]
+    """`public`: whoever knows the id may enter. `private`: only who has the key. `keeper`: private, and this node stores and forwards messages but cannot read or write them."""
 
 class TopicLeaveParams(TypedDict, total=False):
     """Params of `topic.leave`."""
@@ -1600,6 +1626,11 @@ class Call(Protocol):
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
     @overload
     def __call__(
+        self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
+    ) -> TopicInviteResult:
+        """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
+    @overload
+    def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]
     ) -> HealthGetResult:
         """Report the health of the node's components: network, discovery, peers, topics and messages."""
@@ -1760,6 +1791,11 @@ class AsyncCall(Protocol):
         self, method: Literal["topic.history"], /, *, timeout_s: float = ..., **params: Unpack[TopicHistoryParams]
     ) -> TopicHistoryResult:
         """Read the stored messages of a joined or paused topic, including those that this node sent."""
+    @overload
+    async def __call__(
+        self, method: Literal["topic.invite"], /, *, timeout_s: float = ..., **params: Unpack[TopicInviteParams]
+    ) -> TopicInviteResult:
+        """Return an invitation to a joined or paused topic: its settings, its key if any, and members to dial."""
     @overload
     async def __call__(
         self, method: Literal["health.get"], /, *, timeout_s: float = ..., **params: Unpack[NoParams]

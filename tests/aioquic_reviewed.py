@@ -43,6 +43,8 @@ _OVERRIDDEN: dict[str, str] = {
     "QuicConnection._write_stream_limits": "5e49ed89a75afc6f",
     # Our override parses the peer's raw public key and checks that it is the key we dialled.
     "Context._set_peer_certificate": "492eec334d44a975",
+    # Our override derives the TLS exporter's secret beside the server's first application key.
+    "Context._setup_traffic_protection": "XXXX",
     # Our override rejects a client that presents no public key.
     "Context._server_handle_certificate": "bb479a368cd22382",
 }

@@ -57,6 +57,8 @@ class Topics:
             mode=request.mode or "auto",
             max_payload_bytes=4057,
             created=created,
+            name=request.name,
+            access="public",
         )
 
     async def leave(self, topic_id: TopicId, *, forget: bool = True) -> TopicState:
@@ -93,6 +95,7 @@ class Topics:
                 messages_out=0,
                 invalid=0,
                 last_error=None,
+                access="public",
             )
             for topic_id, request in self.joined.items()
             if topic_ids is None or topic_id in topic_ids

@@ -47,6 +47,7 @@ SCENARIO: list[tuple[str, Json]] = [
     ("topic.list", {}),
     ("topic.join", {"topic_id": "68" * 32, "mode": "signed", "history": {}}),
     ("topic.history", {"topic_id": "68" * 32}),
+    ("topic.invite", {"topic_id": "68" * 32}),
     ("discovery.publish", {}),
     ("discovery.resolve", {"endpoint_id": PEER}),
     ("peer.send", {"endpoint_id": PEER, "payload_b64": "aGVsbG8=", "timeout_ms": 1}),

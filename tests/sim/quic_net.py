@@ -209,6 +209,7 @@ class SimEndpoint:
         theirs = SimConnection(self.net, target, self, inbound=True)
         mine.twin, theirs.twin = theirs, mine
         mine.alpn = theirs.alpn = alpn
+        mine.binding = theirs.binding = next(self.net.serials).to_bytes(32)
         if all(address in self.relays.values() for address in tried if self.net.at.get(address) is target):
             mine.path = theirs.path = "relay"
         user = target.accept(theirs)
@@ -234,6 +235,7 @@ class SimNet:
         self._arrivals: dict[SimConnection, float] = {}
         self._tasks: TaskGroup
         self._ports = itertools.count(1000)
+        self.serials = itertools.count()
 
     def endpoint(self, endpoint_id: EndpointId, accept: Accept) -> SimEndpoint:
         endpoint = SimEndpoint(self, endpoint_id, next(self._ports), accept)

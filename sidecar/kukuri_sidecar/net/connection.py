@@ -73,6 +73,11 @@ class Connection:
         return self._core.alpn
 
     @property
+    def binding(self) -> bytes:
+        """The channel binding `tls-exporter` (RFC 9266): 32 bytes that only the two ends know."""
+        return self._core.binding
+
+    @property
     def inbound(self) -> bool:
         """Return whether the peer dialled us."""
         return self._core.inbound

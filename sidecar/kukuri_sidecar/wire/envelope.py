@@ -29,7 +29,7 @@ from kukuri_sidecar.wire.keys import SIGNATURE_BYTES, SecretKey, verify
 # bytes of payload.
 OVERHEAD_BYTES = 115
 # Released sidecars accept and ignore these three flags, and reject any other.
-FLAG_SEALED = 0x01  # Reserved.
+FLAG_SEALED = 0x01  # The payload is that of a private topic.
 FLAG_LOGGED = 0x02  # The author keeps its recent messages for repair, and reports its progress.
 FLAG_LIVE_ONLY = 0x04  # No history is to keep the message.
 

@@ -1,4 +1,4 @@
-"""Ed25519 keys and signatures (RFC 8032). No other module imports PyNaCl.
+"""Ed25519 keys and signatures (RFC 8032), XChaCha20-Poly1305 and Argon2id. No other module imports PyNaCl.
 
 On a 2-core VM, signing a short message takes 20 microseconds, verifying it takes 55, and validating a public
 key takes 44.
@@ -9,12 +9,16 @@ from __future__ import annotations
 from functools import lru_cache
 
 from nacl.bindings import (
+    crypto_aead_xchacha20poly1305_ietf_decrypt,
+    crypto_aead_xchacha20poly1305_ietf_encrypt,
     crypto_core_ed25519_is_valid_point,
+    crypto_pwhash_alg,
+    crypto_pwhash_ALG_ARGON2ID13,
     crypto_sign,
     crypto_sign_open,
     crypto_sign_seed_keypair,
 )
-from nacl.exceptions import BadSignatureError
+from nacl.exceptions import BadSignatureError, CryptoError
 
 from kukuri_sidecar.errors import DecodeError
 from kukuri_sidecar.wire.ids import EndpointId
@@ -24,6 +28,8 @@ SIGNATURE_BYTES = 64
 # How many endpoint ids the validation cache holds; a full cache takes 0.7 MB. A node in 64 topics (the
 # default limit) has about half as many ids in its HyParView passive views.
 MAX_CHECKED_IDS = 4_096
+# Part of the wire format. This is the most memory that fits into the program's budget of 100 MB.
+ARGON_PASSES, ARGON_BYTES = 6, 32 << 20
 
 
 class SecretKey:
@@ -71,6 +77,24 @@ def verify(endpoint_id: EndpointId, message: bytes, signature: bytes) -> bool:
     except BadSignatureError:
         return False
     return True
+
+
+def encrypt(key: bytes, nonce: bytes, plaintext: bytes, associated: bytes) -> bytes:
+    """Return the ciphertext and its tag."""
+    return crypto_aead_xchacha20poly1305_ietf_encrypt(plaintext, associated, nonce, key)
+
+
+def decrypt(key: bytes, nonce: bytes, ciphertext: bytes, associated: bytes) -> bytes | None:
+    """Return the plaintext, or None if the tag is wrong."""
+    try:
+        return crypto_aead_xchacha20poly1305_ietf_decrypt(ciphertext, associated, nonce, key)
+    except CryptoError:
+        return None
+
+
+def stretch(password: bytes, salt: bytes) -> bytes:
+    """Return a 32-byte key for a password. This is slow on purpose."""
+    return crypto_pwhash_alg(32, password, salt, ARGON_PASSES, ARGON_BYTES, crypto_pwhash_ALG_ARGON2ID13)
 
 
 def is_valid_endpoint_id(endpoint_id: EndpointId) -> bool:

@@ -25,7 +25,7 @@ def tidy_name(name: str) -> tuple[str, list[str]]:
     Returns the new name and a human-readable description of each change.
     """
     trimmed = name.strip(_TRIMMED)
-    tidy = _nfc(trimmed)
+    tidy = nfc(trimmed)
     changes = []
     if trimmed != name:
         changes.append("removed spaces or invisible characters around the name")
@@ -44,7 +44,7 @@ def name_note(name: str) -> str | None:
         findings.append("begins with a space")
     if name[-1:].isspace():
         findings.append("ends with a space")
-    if _nfc(name) != name:
+    if nfc(name) != name:
         findings.append("is not in Unicode's standard form (NFC)")
     is_plain = name.isascii() and name.isprintable()
     if not is_plain and (unseen := dict.fromkeys(re.findall(_UNSEEN, name))):
@@ -54,7 +54,8 @@ def name_note(name: str) -> str | None:
     return f"the name {' and '.join(findings)}; only members who use exactly the same characters will meet"
 
 
-def _nfc(text: str) -> str:
+def nfc(text: str) -> str:
+    """Return the text in Unicode's standard form."""
     if text.isascii():
         return text
     import unicodedata  # Imported late, because its tables cost memory.

@@ -367,6 +367,13 @@ class LocalConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     interfaces: Annotated[
         list[str], Meta(max_length=16, description="Names of the network interfaces to use. Empty: all.")
     ] = []
+    probe_iroh_nodes: Annotated[
+        bool,
+        Meta(
+            description="true: ask plain iroh nodes on the local network whether they are in a topic that "
+            "has no neighbour and no secret. That tells them the topic's id."
+        ),
+    ] = False
 
 
 class PublishConfig(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

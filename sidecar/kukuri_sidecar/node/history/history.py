@@ -81,7 +81,8 @@ class History(Service, StreamHandler):
         """Load each topic's stored messages from disk, then keep saving changes until cancelled."""
         for topic in self._remembered:
             if topic.history and topic.mode is Mode.SIGNED:
-                self._attach(topic.id, *await self._load(topic.id, topic.history))
+                is_private = bool(topic.private)
+                self._attach(topic.id, is_private, *await self._load(topic.id, is_private, topic.history))
         task_status.started()
         while True:
             await self._has_changed.wait()
@@ -113,16 +114,20 @@ class History(Service, StreamHandler):
                     history.trim()
                     self._topics.record_with(topic_id, history)
                 return joined
-            loaded = await self._load(topic_id, limits)
+            is_private = bool(request.keys or self._topics.keys_of(topic_id))
+            loaded = await self._load(topic_id, is_private, limits)
             # Check again: during the load, another request may have joined the topic in a different mode.
             self._require_signed(request)
+            if self._topics.keys_of(topic_id) and not is_private:
+                raise ModeMismatch("the topic has become private meanwhile: join it again")
             joined = await self._topics.join(request)
-            self._attach(topic_id, *loaded)
+            self._attach(topic_id, is_private, *loaded)
             return joined
 
     async def leave(self, topic_id: TopicId, *, forget: bool) -> TopicState:
         """Leave a topic. With ``forget``, also delete its stored messages, which may raise StorageError."""
         is_signed = self._topics.mode_of(topic_id) is Mode.SIGNED
+        name = _file_name(topic_id, bool(self._topics.keys_of(topic_id)))
         state = await self._topics.leave(topic_id, forget=forget)
         if not forget:
             return state
@@ -132,9 +137,9 @@ class History(Service, StreamHandler):
         # Delete the file even if history is off now, because an earlier run may have created it.
         if self._profile and is_signed:
             async with self._lock:
-                self._profile.report(_file_name(topic_id), None)
+                self._profile.report(name, None)
                 # The wildcard also matches SQLite's journal, the spare file and any backups.
-                await anyio.to_thread.run_sync(self._profile.remove, f"{_file_name(topic_id)}*")
+                await anyio.to_thread.run_sync(self._profile.remove, f"{name}*")
         return state
 
     def archive(self, topic_id: TopicId) -> Archive:
@@ -191,11 +196,11 @@ class History(Service, StreamHandler):
 
     def observable(self) -> Sequence[str]:
         """Return a line of the privacy report for each topic with history."""
-        place = "unencrypted on disk" if self._profile else "in memory"
+        places = ("unencrypted on disk", "encrypted on disk") if self._profile else ("in memory", "in memory")
         return [
             f"up to {one.limits.max_messages} messages of the last {one.limits.hours} h of topic "
-            f"{topic_id.hex()} are kept {place}; every neighbour in that topic, also one that joins later, "
-            "may ask for them and learns which ones we have"
+            f"{topic_id.hex()} are kept {places[one.is_private]}; every neighbour in that topic, also one "
+            "that joins later, may ask for them and learns which ones we have"
             for topic_id, one in self._open.items()
         ]
 
@@ -204,12 +209,14 @@ class History(Service, StreamHandler):
         if mode != Mode.SIGNED:
             raise ModeMismatch(f"history needs mode signed, not {mode}: join the topic with that mode")
 
-    async def _load(self, topic_id: TopicId, limits: HistoryLimits) -> tuple[Archive, Saver | None, bool]:
+    async def _load(
+        self, topic_id: TopicId, is_private: bool, limits: HistoryLimits
+    ) -> tuple[Archive, Saver | None, bool]:
         """Return the topic's archive, its saver, and whether a save is due."""
-        return await anyio.to_thread.run_sync(self._read, topic_id, limits, anyio.current_time())
+        return await anyio.to_thread.run_sync(self._read, topic_id, is_private, limits, anyio.current_time())
 
     def _read(
-        self, topic_id: TopicId, limits: HistoryLimits, now: float
+        self, topic_id: TopicId, is_private: bool, limits: HistoryLimits, now: float
     ) -> tuple[Archive, Saver | None, bool]:
         """Import the modules that history needs, and read the topic's file. Blocks: call it in a thread."""
         import kukuri_sidecar.node.history.topic_history  # noqa: F401
@@ -219,14 +226,16 @@ class History(Service, StreamHandler):
         if self._profile:
             from kukuri_sidecar.node.history.saver import Saver
 
-            saver = Saver(self._profile, _file_name(topic_id), archive, self._context.wall_ms)
+            saver = Saver(self._profile, _file_name(topic_id, is_private), archive, self._context.wall_ms)
             is_due = saver.load(now)
         if topic_id in self._inherited:
             archive.merge(self._inherited.pop(topic_id).rows, now, self._context.wall_ms())
             is_due = True
         return archive, saver, is_due
 
-    def _attach(self, topic_id: TopicId, archive: Archive, saver: Saver | None, is_due: bool) -> None:
+    def _attach(
+        self, topic_id: TopicId, is_private: bool, archive: Archive, saver: Saver | None, is_due: bool
+    ) -> None:
         from kukuri_sidecar.node.history.topic_history import TopicHistory
 
         history = TopicHistory(
@@ -237,6 +246,7 @@ class History(Service, StreamHandler):
             archive,
             self._changed,
             self._peers.hellos.ahead_s,
+            is_private=is_private,
         )
         self._open[topic_id] = history
         if saver:
@@ -270,5 +280,6 @@ class History(Service, StreamHandler):
             self._context.timer_queue.set("save history", due_at, lambda _: self._has_changed.set())
 
 
-def _file_name(topic_id: TopicId) -> str:
-    return f"history-{topic_id.hex()}.sqlite"
+def _file_name(topic_id: TopicId, is_private: bool) -> str:
+    # A public topic with the same id must neither serve nor add to a private topic's messages.
+    return f"history-{topic_id.hex()}{'.private' if is_private else ''}.sqlite"

@@ -41,14 +41,17 @@ class TopicHistory:
         archive: Archive,
         changed: Callable[[TopicId, bool], None],
         ahead_s: Callable[[], Sequence[float]],
+        *,
+        is_private: bool,
     ) -> None:
+        self.is_private = is_private
         self.archive = archive
         self._context = context
         self._topics = topics
         self._sender = sender
         self._topic_id = topic_id
         self._changed = changed
-        self._exchange = HistoryExchange(topic_id, archive, context.rng)
+        self._exchange = HistoryExchange(topic_id, archive, context.rng, is_private=is_private)
         self._ahead_s = ahead_s
         self._expire_at = anyio.current_time() + EXPIRY_S
         self._sent_at = anyio.current_time()

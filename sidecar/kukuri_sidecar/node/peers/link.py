@@ -478,6 +478,10 @@ class Link:
             self._has_left = True
             self._read_later()
 
+    def reads(self, header: TopicId) -> bool:
+        """Return whether the peer has an open stream with this header."""
+        return any(reader.topic_id == header for reader in self._readers.values())
+
     @property
     def has_incoming(self) -> bool:
         """Return whether the peer has any open stream to us."""

@@ -266,6 +266,11 @@ class PeerPool(Service):
         peer = self._peers.get(endpoint_id)
         return (peer.capabilities if peer else None) or Capability(0)
 
+    def is_chosen(self, endpoint_id: EndpointId) -> bool:
+        """Return whether the host has named the peer in ``peer.connect`` or ``bootstrap_peers``."""
+        peer = self._peers.get(endpoint_id)
+        return peer is not None and peer.is_for_host
+
     def is_sidecar(self, endpoint_id: EndpointId) -> bool:
         """Return whether the peer has advertised capabilities, which plain iroh nodes never do."""
         peer = self._peers.get(endpoint_id)

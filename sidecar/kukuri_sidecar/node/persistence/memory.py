@@ -8,8 +8,9 @@ from typing import Annotated, Literal
 
 import anyio
 from msgspec import Meta, Struct
+from msgspec.structs import astuple
 
-from kukuri_sidecar.errors import StorageError
+from kukuri_sidecar.errors import DecodeError, StorageError
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.node.discovery.freshness import Freshness
 from kukuri_sidecar.node.peers.address_book import AddressBook
@@ -18,6 +19,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.storage.entries import Entries, Entry
 from kukuri_sidecar.node.storage.state_files import VERSION, HexId, StateFiles
+from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.remembered import RememberedTopic
 from kukuri_sidecar.proto.score import LONGEST_BAN_S, MAX_RATED, Ban, Fault
 from kukuri_sidecar.wire.addr import HostPort
@@ -25,6 +27,8 @@ from kukuri_sidecar.wire.ids import EndpointId
 from kukuri_sidecar.wire.mutable_item import MAX_SEQ
 
 TOPICS_FILE = "topics.json"
+# Older versions would take a private topic in ``TOPICS_FILE`` for a public one.
+PRIVATE_TOPICS_FILE = "private-topics.json"
 PEERS_FILE = "peers.json"
 OPINIONS_FILE = "opinions.json"
 BANS_FILE = "bans.json"
@@ -168,6 +172,20 @@ class _TopicsFile(Struct):
     topics: Entries[RememberedTopic]
 
 
+class _PrivateTopic(RememberedTopic, frozen=True):
+    def key(self) -> str:
+        """Return the topic id. Raises DecodeError unless it belongs to the saved key."""
+        keys = self.keys
+        if keys is None or keys.topic_id != self.id or self.mode is not Mode.SIGNED or self.allow_unsigned:
+            raise DecodeError("entry", 0, "the key or the mode is not that of a private topic")
+        return self.topic_id
+
+
+class _PrivateTopicsFile(Struct):
+    version: Literal[1]
+    topics: Entries[_PrivateTopic]
+
+
 class _PeersFile(Struct):
     version: Literal[1]
     peers: Entries[RememberedPeer]
@@ -191,10 +209,15 @@ class _RecordsFile(Struct):
 class Memory(StateFiles):
     """Loads and saves the node's state files, such as its topics, known peers and bans."""
 
+    _has_private_file = False
+
     def topics(self) -> list[RememberedTopic]:
         """Return the remembered topics."""
         file = self.load(TOPICS_FILE, _TopicsFile)
-        return file.topics[:MAX_TOPICS] if file else []
+        private_file = self.load(PRIVATE_TOPICS_FILE, _PrivateTopicsFile)
+        self._has_private_file = private_file is not None
+        topics = [*(file.topics if file else ()), *(private_file.topics if private_file else ())]
+        return list({topic.topic_id: topic for topic in topics}.values())[:MAX_TOPICS]
 
     def peers(self, now_ms: int) -> list[RememberedPeer]:
         """Return the saved peers that were seen within the last 30 days."""
@@ -220,7 +243,16 @@ class Memory(StateFiles):
 
     def save_topics(self, topics: Iterable[RememberedTopic]) -> None:
         """Replace the remembered topics. Raises StorageError when the write fails."""
-        self.save(TOPICS_FILE, _TopicsFile(VERSION, list(topics)))
+        public, private = [], []
+        for topic in topics:
+            if topic.private:
+                private.append(_PrivateTopic(*astuple(topic)))
+            else:
+                public.append(topic)
+        self.save(TOPICS_FILE, _TopicsFile(VERSION, public))
+        if private or self._has_private_file:
+            self._has_private_file = True
+            self.save(PRIVATE_TOPICS_FILE, _PrivateTopicsFile(VERSION, private))
 
     def save_peers(self, peers: Iterable[RememberedPeer]) -> None:
         """Save the newest MAX_PEERS of ``peers``, which must be ordered oldest first. Raises StorageError."""

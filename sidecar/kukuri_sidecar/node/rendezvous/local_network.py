@@ -3,8 +3,8 @@
 We advertise a tag for each of our topics by mDNS (see ``wire.local_record``), and immediately dial any peer
 that advertises the same topic.
 
-Rust iroh nodes advertise no topics. While a topic has no neighbour, we probe these nodes with a gossip Join.
-We rate-limit the probes and disconnect from nodes that do not answer.
+Rust iroh nodes advertise no topics. With ``local.probe_iroh_nodes`` we probe them with a gossip Join while a
+topic has no neighbour. We rate-limit the probes and disconnect from nodes that do not answer.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ class LocalNetworkRendezvous:
 
     def __init__(self, own_id: EndpointId, peers: PeerPool, timer_queue: TimerQueue) -> None:
         self.announcer: Announcer | None = None
+        self._probes = False
         self._own_id = own_id
         self._peers = peers
         self._timer_queue = timer_queue
@@ -50,6 +51,11 @@ class LocalNetworkRendezvous:
         self._guessed: dict[EndpointId, float] = {}
 
     # --- methods called by the rendezvous service ------------------------------------------------------
+
+    def configure(self, *, probes: bool) -> None:
+        """Set whether we probe Rust iroh nodes."""
+        self._probes = probes
+        self._plan_guess(GUESS_AFTER_S)
 
     def start(self, search: TopicSearch) -> None:
         """Search the local network for members of a topic, and advertise our membership by mDNS."""
@@ -128,12 +134,13 @@ class LocalNetworkRendezvous:
         self._plan_guess(GUESS_AFTER_S)
 
     def _plan_guess(self, pause_s: float) -> None:
-        if self._searches and any(tags is None for _, tags in self._here.values()):
+        if self._probes and self._searches and any(tags is None for _, tags in self._here.values()):
             self._timer_queue.set("guess nearby", anyio.current_time() + pause_s, self._guess)
 
     def _guess(self, now: float) -> None:
         """Probe a few iroh nodes on the LAN by sending them a Join for each topic that has no neighbours."""
-        lonely = [search for search in self._searches.values() if not search.neighbors()]
+        searches = self._searches.values() if self._probes else ()
+        lonely = [search for search in searches if not (search.neighbors() or search.plan.secret)]
         self._guessed = {peer: at for peer, at in self._guessed.items() if now < at and peer in self._here}
         plain = [peer for peer, (_, tags) in self._here.items() if tags is None and peer not in self._guessed]
         for peer in plain[:GUESSES] if lonely else ():

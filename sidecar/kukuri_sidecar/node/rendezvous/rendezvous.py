@@ -56,6 +56,7 @@ class Rendezvous(Service):
         self._dht = dht
         self._providers = providers
         self._nearby = nearby
+        nearby.configure(probes=context.config.local.probe_iroh_nodes)
         self._peers = peers
         self.counters = RendezvousCounters()
         self._tasks: TaskGroup | None = None
@@ -122,6 +123,7 @@ class Rendezvous(Service):
 
     def configure(self, config: Config) -> None:
         """Apply changed privacy settings to the rosters, the lists of topic members in the DHT."""
+        self._nearby.configure(probes=config.local.probe_iroh_nodes)
         self._wake_rosters()
 
     def network_changed(self, change: NetworkChange) -> None:

@@ -66,6 +66,7 @@ class DeliveryDriver:
                 self,
                 is_ordered,
                 topic.max_message_bytes,
+                is_private=topic.keys is not None,
             )
         )
 
@@ -135,6 +136,9 @@ class DeliveryDriver:
     def deliver(self, envelope: Envelope | None, message: Logged) -> None:
         """Pass a message to the application; ``envelope`` is None for an unsigned one."""
         topic, counters = self.topic, self._around.counters
+        payload = self._open(envelope) if envelope else message.content
+        if payload is None:
+            return
         topic.messages_in += 1
         counters.delivered += 1
         counters.last_received_ms = topic.last_received_ms = self.wall_ms()
@@ -144,7 +148,7 @@ class DeliveryDriver:
             TopicMessageEvent(
                 self._topic_hex,
                 (message.id or message_id(message.content)).hex(),
-                envelope.payload if envelope else message.content,
+                payload,
                 message.sender.hex(),
                 "neighbors" if message.is_for_neighbors else "swarm",
                 None if message.is_late else message.round,
@@ -159,11 +163,20 @@ class DeliveryDriver:
 
     def restored(self, envelope: Envelope, name: bytes) -> None:
         """Tell the application that one of its own messages is back in the history."""
-        self._around.context.emit(
-            TopicRestoredEvent(
-                self._topic_hex, name.hex(), envelope.payload, envelope.session, envelope.seq, envelope.ts_ms
+        if (payload := self._open(envelope)) is not None:
+            self._around.context.emit(
+                TopicRestoredEvent(
+                    self._topic_hex, name.hex(), payload, envelope.session, envelope.seq, envelope.ts_ms
+                )
             )
-        )
+
+    def _open(self, envelope: Envelope) -> bytes | None:
+        """Return a message's plaintext, or None if we cannot read it."""
+        keys = self.topic.keys
+        payload = keys.open(envelope) if keys else envelope.payload
+        if payload is None and keys and not keys.is_keeper:
+            self.reject(envelope.author, Flaw.MALFORMED)
+        return payload
 
     def gap(self, session: Session, first: int, last: int) -> None:
         """Tell the application that these numbers are missing."""

@@ -6,9 +6,10 @@ from enum import IntEnum, StrEnum
 
 from kukuri_sidecar.net.clock import WallMs
 from kukuri_sidecar.proto.core import Rng
-from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, OVERHEAD_BYTES, seal
+from kukuri_sidecar.wire.envelope import FLAG_LIVE_ONLY, FLAG_LOGGED, FLAG_SEALED, OVERHEAD_BYTES, seal
 from kukuri_sidecar.wire.ids import TopicId
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_topic import NONCE_BYTES, TopicKeys
 
 
 class Mode(StrEnum):
@@ -34,17 +35,27 @@ class Envelopes:
 
     def __init__(self, secret: SecretKey, rng: Rng, wall_ms: WallMs) -> None:
         self._secret = secret
+        self._rng = rng
         self._wall_ms = wall_ms
         self._session = rng.getrandbits(32)
         self._next_seq: dict[tuple[TopicId, Series], int] = {}
 
     def seal(
-        self, topic_id: TopicId, payload: bytes, series: Series = Series.KEPT, *, is_logged: bool = False
+        self,
+        topic_id: TopicId,
+        payload: bytes,
+        series: Series = Series.KEPT,
+        *,
+        is_logged: bool = False,
+        keys: TopicKeys | None = None,
     ) -> bytes:
         """Wrap ``payload`` in a signed envelope that carries the next number of its series in the topic."""
         seq = self._next_seq.get((topic_id, series), 1)
         self._next_seq[topic_id, series] = seq + 1
         flags = FLAG_LOGGED * is_logged | FLAG_LIVE_ONLY * (series is Series.LIVE_ONLY)
+        if keys:
+            nonce = self._rng.getrandbits(8 * NONCE_BYTES).to_bytes(NONCE_BYTES)
+            payload, flags = keys.seal(self._secret.endpoint_id, payload, nonce), flags | FLAG_SEALED
         session, ts_ms = self._session ^ series, self._wall_ms()
         return seal(self._secret, topic_id, payload, ts_ms=ts_ms, session=session, seq=seq, flags=flags)
 

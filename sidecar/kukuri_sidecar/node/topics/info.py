@@ -6,6 +6,7 @@ from collections.abc import Container, Iterable
 
 from msgspec import Struct
 
+from kukuri_sidecar.common_types import Access
 from kukuri_sidecar.net.clock import Instants
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode
@@ -33,6 +34,7 @@ class TopicStatus(Struct, frozen=True):
     messages_out: int
     invalid: int
     last_error: str | None
+    access: Access
 
 
 def describe(
@@ -69,4 +71,5 @@ def describe(
         messages_out=topic.messages_out,
         invalid=topic.invalid,
         last_error=topic.last_error,
+        access=topic.access,
     )

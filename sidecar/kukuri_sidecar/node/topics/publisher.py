@@ -21,7 +21,7 @@ from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.proto.gossip.events import Broadcast
-from kukuri_sidecar.wire.envelope import OVERHEAD_BYTES, Envelope, parse_envelope
+from kukuri_sidecar.wire.envelope import Envelope, parse_envelope
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import MessageId
 
@@ -156,7 +156,7 @@ class Publisher:
                 next_attempt_at_ms=self._instants.date_ms(topic.join.next_attempt, now),
             )
         content, is_signed = message.payload, topic.mode is Mode.SIGNED
-        size, recorder = len(content) + OVERHEAD_BYTES, topic.recorder
+        size, recorder = len(content) + topic.overhead_bytes, topic.recorder
         if message.queue_ttl_s is not None or message.series is not Series.KEPT:
             recorder = None
         if recorder and recorder.can_store(size):
@@ -231,7 +231,7 @@ class Publisher:
 
     def _seal(self, topic: JoinedTopic, payload: bytes, series: Series) -> bytes:
         is_logged = topic.mode is Mode.SIGNED and series is not Series.NEIGHBORS and self._swarm.announces
-        return self._envelopes.seal(topic.topic_id, payload, series, is_logged=is_logged)
+        return self._envelopes.seal(topic.topic_id, payload, series, is_logged=is_logged, keys=topic.keys)
 
     def _broadcast(
         self,

@@ -14,6 +14,7 @@ from kukuri_sidecar.node.storage.state_files import HexId
 from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
+from kukuri_sidecar.wire.private_topic import TopicKeys
 
 MAX_MEMBERS_PER_TOPIC = 64
 
@@ -44,6 +45,15 @@ class RememberedPlan(Struct, frozen=True):
         return Plan((*self.schemes, *third), self.secret_b64)
 
 
+class RememberedKey(Struct, frozen=True):
+    """The key of a private topic, or what a keeper has in its place."""
+
+    secret_hex: Annotated[str, Meta(pattern=r"^([0-9a-f]{64}){1,2}\Z")]
+
+    def __repr__(self) -> str:
+        return "RememberedKey()"
+
+
 class RememberedTopic(Entry, frozen=True):
     """A saved topic and its last known members, used to rejoin the topic after a restart."""
 
@@ -58,6 +68,12 @@ class RememberedTopic(Entry, frozen=True):
     history: HistoryLimits | msgspec.UnsetType = msgspec.UNSET
     allow_unsigned: bool | msgspec.UnsetType = msgspec.UNSET
     author_per_s: Annotated[int, Meta(ge=1, le=100_000)] | msgspec.UnsetType = msgspec.UNSET
+    private: RememberedKey | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def keys(self) -> TopicKeys | None:
+        """The keys of a private topic."""
+        return TopicKeys(bytes.fromhex(self.private.secret_hex)) if self.private else None
 
     @property
     def id(self) -> TopicId:

@@ -24,6 +24,7 @@ from kukuri_sidecar.node.peers.pool import PeerPool
 from kukuri_sidecar.node.peers.protocols import StreamHandler
 from kukuri_sidecar.node.peers.reputation import Reputation
 from kukuri_sidecar.node.service import Signal
+from kukuri_sidecar.node.topics.gate import Gate
 from kukuri_sidecar.node.topics.link_watch import LinkWatch
 from kukuri_sidecar.node.topics.swarm_owner import SwarmOwner
 from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
@@ -75,6 +76,7 @@ from kukuri_sidecar.wire.gossip_messages import (
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
 from kukuri_sidecar.wire.keys import is_valid_endpoint_id
 from kukuri_sidecar.wire.peer_data import decode_peer_data
+from kukuri_sidecar.wire.private_topic import TopicKeys
 
 # A released sidecar gets at most this many of our signed messages a second. It would drop more anyway, and it
 # bans a peer that stays above 1,100 frames.
@@ -135,6 +137,7 @@ class Swarm(StreamHandler):
         self._copy_takers: set[EndpointId] = set()  # These peers accept small payloads in place of IHaves.
         self._dirty: dict[Link, None] = {}
         self._waiting = WaitingFrames()
+        self._gates: dict[TopicId, Gate] = {}
         self._inbox: deque[GossipInput] = deque()
         self._is_pumping = False
         self._armed = inf
@@ -148,6 +151,13 @@ class Swarm(StreamHandler):
         self._limits = config.limits
         self.announces = config.gossip.announce_capabilities
         self.handle(SetActiveView(config.gossip.active_view))
+
+    def guard(self, topic_id: TopicId, keys: TopicKeys | None) -> None:
+        """Exchange a topic's frames only with peers that have its ``keys``; None ends that."""
+        if keys:
+            self._gates[topic_id] = Gate(keys, self._peers.own_id, self._links)
+        else:
+            self._gates.pop(topic_id, None)
 
     def handle(self, event: GossipInput) -> None:
         """Feed one event to the gossip state machine, or queue it if other events are being processed."""
@@ -255,6 +265,9 @@ class Swarm(StreamHandler):
         """Send the frames that waited for the connection."""
         now, peer = anyio.current_time(), link.peer
         self._states[link] = _LinkState()
+        for topic_id, gate in self._gates.items():
+            if peer in gate.waiting or peer in self._core.neighbors(topic_id):
+                gate.prove(link)
         for item in self._waiting.take(peer):
             self._queue(link, item)
         for topic_id in self.topics_with(peer):  # A neighbour that has restarted needs our capabilities.
@@ -291,6 +304,13 @@ class Swarm(StreamHandler):
             # Like iroh-gossip, ignore frames of topics that we have not joined, but keep the stream open in
             # case we join later.
             return
+        if gate := self._gates.get(header):
+            bodies = gate.admit(link, bodies)
+            if link not in gate.proven:
+                return
+            if written := self._links.get(link.peer):
+                for item in gate.waiting.take(link.peer):
+                    self._queue(written, item)
         self.counters.frames_in += len(bodies)
         peer, forwarded, signed_before = link.peer, 0, self._owner.signed_messages()
         is_neighborly = False
@@ -326,6 +346,8 @@ class Swarm(StreamHandler):
 
     def skipped(self, link: Link, header: TopicId, frames: Sequence[SkippedFrame]) -> None:
         """Report oversize frames. Do not penalize the peer, whose size limit may be higher than ours."""
+        if (gate := self._gates.get(header)) and link not in gate.proven:
+            return
         for size, message_id in frames:
             self._owner.too_large(header, link.peer, size, message_id)
             if message_id is not None:
@@ -415,6 +437,8 @@ class Swarm(StreamHandler):
             case NeighborDown(topic_id, peer, reason):
                 self._owner.neighbor_down(topic_id, peer, reason.value)
             case DropPeer(peer, topic_id):
+                if gate := self._gates.get(topic_id):
+                    gate.waiting.take(peer)
                 if link := self._links.get(peer):
                     link.flush(now)
                     link.finish_topic(topic_id)
@@ -446,11 +470,20 @@ class Swarm(StreamHandler):
             isinstance(message, Gossip) and not message.round and message.content.startswith(MAGIC)
         )
         self.counters.frames_out += len(effect.to)
+        gate = self._gates.get(effect.topic_id)
         for peer in effect.to:
             link = self._links.get(peer)
             if link is None:
                 self._wait_for(peer, item)
-            elif not is_own_signed or self._may_push(self._states[link]):
+                continue
+            # The peer may have joined only now, or have left and forgotten our proof.
+            if (
+                gate
+                and isinstance(message, Join | Neighbor)
+                and (link in gate.proven or peer in gate.waiting)
+            ):
+                gate.prove(link)
+            if not is_own_signed or self._may_push(self._states[link]):
                 self._queue(link, item)
 
     def _may_push(self, state: _LinkState) -> bool:
@@ -460,6 +493,9 @@ class Swarm(StreamHandler):
         return is_allowed
 
     def _queue(self, link: Link, item: Frame) -> None:
+        if (gate := self._gates.get(item.topic_id)) and link not in gate.proven:
+            self.counters.undelivered += not gate.hold(link, item)
+            return
         link.queue(item)
         self._dirty[link] = None
 
@@ -474,7 +510,8 @@ class Swarm(StreamHandler):
             self._inbox.append(self._disconnected(peer))
             self.counters.undelivered += 1
             return
-        if not self._waiting.add(peer, item):
+        gate = self._gates.get(item.topic_id)
+        if not (gate.waiting if gate else self._waiting).add(peer, item):
             self.counters.undelivered += 1
 
     def _flush(self, now: float) -> None:
@@ -487,6 +524,8 @@ class Swarm(StreamHandler):
     def _disconnected(self, peer: EndpointId) -> PeerDisconnected:
         """End our lease, and return the event that makes gossip forget the peer."""
         self._peers.leases.forget(peer, self)
+        for gate in self._gates.values():
+            gate.waiting.take(peer)
         return PeerDisconnected(peer)
 
     def _learn(self, peer: EndpointId, data: bytes) -> None:

@@ -7,6 +7,7 @@ from functools import cached_property
 
 from msgspec import Struct, field
 
+from kukuri_sidecar.common_types import Access
 from kukuri_sidecar.node.rendezvous.search import Plan
 from kukuri_sidecar.node.states import TopicState
 from kukuri_sidecar.node.topics.envelopes import Mode, overhead_bytes
@@ -16,6 +17,7 @@ from kukuri_sidecar.node.topics.recorder import Recorder
 from kukuri_sidecar.proto.buckets import TokenBucket
 from kukuri_sidecar.wire.gossip_messages import max_content_bytes
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+from kukuri_sidecar.wire.private_topic import SEALED_BYTES, TopicKeys
 
 # In base64, a payload of this size leaves 512 bytes of a 1 MiB JSON-RPC frame for the rest of the request.
 MAX_PAYLOAD_BYTES = 786_048
@@ -61,6 +63,22 @@ class JoinedTopic(Struct, dict=True):
     allow_unsigned: bool = False  # If True, a signed topic also delivers unsigned messages.
     author_per_s: int | None = None  # The application's limit on each author's signed messages.
     own_rate: TokenBucket | None = None  # Holds our own messages to ``author_per_s``.
+    keys: TopicKeys | None = None  # None if the topic is public.
+
+    @property
+    def access(self) -> Access:
+        """Whether the topic is public, or we are a private topic's member or its keeper."""
+        return "public" if self.keys is None else "keeper" if self.keys.is_keeper else "private"
+
+    @property
+    def rendezvous_secret(self) -> bytes | None:
+        """The secret that hides the topic's members from those who only know its id."""
+        return self.keys.rendezvous_secret if self.keys else self.plan.secret if self.plan else None
+
+    @cached_property
+    def overhead_bytes(self) -> int:
+        """How many bytes publishing adds to a payload."""
+        return overhead_bytes(self.mode) + (SEALED_BYTES if self.keys else 0)
 
     def limit_authors(self, per_s: int | None) -> None:
         """Set ``author_per_s``, unless ``per_s`` is None. 0 removes the limit."""
@@ -71,7 +89,7 @@ class JoinedTopic(Struct, dict=True):
     @cached_property
     def max_payload_bytes(self) -> int:
         """The largest payload we may publish; cached, as a topic's mode and size limit never change."""
-        return min(max_content_bytes(self.max_message_bytes) - overhead_bytes(self.mode), MAX_PAYLOAD_BYTES)
+        return min(max_content_bytes(self.max_message_bytes) - self.overhead_bytes, MAX_PAYLOAD_BYTES)
 
     @cached_property
     def max_signed_bytes(self) -> int:

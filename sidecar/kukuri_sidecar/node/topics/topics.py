@@ -12,7 +12,7 @@ from anyio.abc import TaskStatus
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from kukuri_sidecar.common_types import NeighborDownReason
+from kukuri_sidecar.common_types import Access, NeighborDownReason
 from kukuri_sidecar.errors import LimitReached, ModeMismatch, RateLimited, SidecarError, UnknownTopic
 from kukuri_sidecar.events import NeighborDownEvent, NeighborUpEvent, TopicStateEvent
 from kukuri_sidecar.net.clock import Instants
@@ -24,6 +24,7 @@ from kukuri_sidecar.node.rendezvous.rendezvous import Rendezvous
 from kukuri_sidecar.node.rendezvous.search import Plan, TopicSearch
 from kukuri_sidecar.node.service import NetworkChange, NodeContext, Service
 from kukuri_sidecar.node.states import TopicState
+from kukuri_sidecar.node.topics.common_topics import CommonTopics
 from kukuri_sidecar.node.topics.deliveries import Deliveries
 from kukuri_sidecar.node.topics.delivery_driver import Surroundings
 from kukuri_sidecar.node.topics.envelopes import Mode, Series
@@ -33,7 +34,12 @@ from kukuri_sidecar.node.topics.publish_queue import MAX_QUEUED_MESSAGES, Queue
 from kukuri_sidecar.node.topics.publisher import Outgoing, Published, Publisher
 from kukuri_sidecar.node.topics.receipts import Receipt, Receipts
 from kukuri_sidecar.node.topics.recorder import Recorder
-from kukuri_sidecar.node.topics.remembered import MAX_MEMBERS_PER_TOPIC, RememberedPlan, RememberedTopic
+from kukuri_sidecar.node.topics.remembered import (
+    MAX_MEMBERS_PER_TOPIC,
+    RememberedKey,
+    RememberedPlan,
+    RememberedTopic,
+)
 from kukuri_sidecar.node.topics.swarm import Swarm
 from kukuri_sidecar.node.topics.topic import JoinedTopic, TopicTotals
 from kukuri_sidecar.node.topics.turns import Turn, Turns
@@ -51,6 +57,7 @@ from kukuri_sidecar.wire.addr import PeerHint
 from kukuri_sidecar.wire.gossip_messages import Gossip
 from kukuri_sidecar.wire.hashes import content_hash
 from kukuri_sidecar.wire.ids import EndpointId, MessageId, TopicId
+from kukuri_sidecar.wire.private_topic import TopicKeys
 
 CLOSE_GRACE_S = 0.5  # This much of the shutdown timeout is reserved for sending QUIC close frames.
 LEAVE_S = 0.2  # And this much before it for leaving the topics.
@@ -59,6 +66,12 @@ SETTLE_POLL_S = 0.02
 LATEST_MESSAGES = 5
 # While we have fewer neighbours than this in a topic, we send a Join to every member that we discover.
 FEW_NEIGHBORS = 3
+PRIVATE_TOPICS_SHOW = (
+    "whoever gets a private topic's key reads all its messages, also earlier ones, and cannot be removed",
+    "a keeper of a private topic sees its members, their addresses, and each message's author, time and "
+    "size, but no payload",
+    "keepers, DHT nodes, the local network and connected peers can test guesses of a password offline",
+)
 
 
 _log = logging.getLogger(__name__)
@@ -77,6 +90,7 @@ class JoinRequest(Struct, frozen=True):
     rendezvous: Plan | None = None
     allow_unsigned: bool | None = None
     author_per_s: int | None = None  # 0 removes the limit.
+    keys: TopicKeys | None = None  # These make a new topic private. A topic that has keys keeps them.
 
 
 class Joined(Struct, frozen=True):
@@ -87,6 +101,8 @@ class Joined(Struct, frozen=True):
     mode: Mode
     max_payload_bytes: int
     created: bool
+    name: str | None
+    access: Access
 
 
 class Topics(Service):
@@ -129,6 +145,7 @@ class Topics(Service):
         )
         self._publisher = Publisher(context, swarm, deliveries, self._receipts, self.counters, self._instants)
         self._turns = Turns(self._publisher, timer_queue)
+        self._common = CommonTopics(context, peers, self._listed, self._offer_lonely)
         peers.rank_by(self.topics_of)
         peers.on_opinion.connect(partial(self.swarm.apply_reputation, peers.reputation))
         # ``stop`` sets this to True if the peers acknowledged all sent data before the deadline.
@@ -159,6 +176,7 @@ class Topics(Service):
         limit. Raises LimitReached if the join would exceed ``limits.topics``.
         """
         now = anyio.current_time()
+        _check_access(self.find(request.topic_id), request)
         if request.topic_id in self._paused:
             return await self._resume(self._paused.pop(request.topic_id), request)
         topic = self._topics.get(request.topic_id)
@@ -175,16 +193,27 @@ class Topics(Service):
         self._deliveries.open(topic)
         if created:
             self.counters.joins += 1
+            self.swarm.guard(topic.topic_id, topic.keys)
             self.swarm.handle(JoinTopic(topic.topic_id, (), topic.max_message_bytes))
         topic.bootstrap |= dict.fromkeys(hint.endpoint_id for hint in request.bootstrap)
         self._extend(topic, request.bootstrap + (self._bootstrap if created else ()), now)
-        if created:
-            topic.join.add(self._peers.links.peers, now)  # connected peers may be in this topic as well
-        self._supervise(topic, now)
-        if created or request.rendezvous:
+        is_new_plan = created or request.rendezvous
+        if is_new_plan:
             topic.plan = request.rendezvous
+            self._common.changed()
+            topic.join.add([peer for peer in self._peers.links.peers if self._may_tell(peer, topic)], now)
+        self._supervise(topic, now)
+        if is_new_plan:
             self._search(topic)
-        return Joined(topic.topic_id, topic.join.state, topic.mode, topic.max_payload_bytes, created)
+        return Joined(
+            topic.topic_id,
+            topic.join.state,
+            topic.mode,
+            topic.max_payload_bytes,
+            created,
+            topic.name,
+            topic.access,
+        )
 
     def configure(self, config: Config) -> None:
         """Apply a changed configuration, and immediately send Joins to any new bootstrap peers.
@@ -245,6 +274,8 @@ class Topics(Service):
         """
         series = Series.NEIGHBORS if neighbors_only else Series.KEPT if keep else Series.LIVE_ONLY
         topic, message = self._require(topic_id), Outgoing(payload, series, queue, queue_ttl_s, confirm)
+        if topic.keys and topic.keys.is_keeper:
+            raise ModeMismatch("a keeper cannot write: join with a member's invitation")
         try:
             return self._turns.wait(topic, message) if wait else self._turns.publish(topic, message)
         except RateLimited:
@@ -261,9 +292,22 @@ class Topics(Service):
             if topic_id in known
         ]
 
+    def find(self, topic_id: TopicId) -> JoinedTopic | None:
+        """Return a joined or paused topic."""
+        return self._topics.get(topic_id) or self._paused.get(topic_id)
+
+    def keys_of(self, topic_id: TopicId) -> TopicKeys | None:
+        """Return the keys of a joined or paused topic, if it is private."""
+        topic = self.find(topic_id)
+        return topic.keys if topic else None
+
+    def observable(self) -> Sequence[str]:
+        """Say what a private topic does not hide, if we are in one."""
+        return PRIVATE_TOPICS_SHOW if any(topic.keys for topic in self._topics.values()) else ()
+
     def mode_of(self, topic_id: TopicId) -> Mode | None:
         """Return the topic's signing mode, or None if the topic is neither joined nor paused."""
-        topic = self._topics.get(topic_id) or self._paused.get(topic_id)
+        topic = self.find(topic_id)
         return topic.mode if topic else None
 
     def record_with(self, topic_id: TopicId, recorder: Recorder) -> None:
@@ -337,6 +381,7 @@ class Topics(Service):
                 history=topic.recorder.limits if topic.recorder else UNSET,
                 allow_unsigned=topic.allow_unsigned or UNSET,
                 author_per_s=topic.author_per_s or UNSET,
+                private=RememberedKey(topic.keys.secret.hex()) if topic.keys else UNSET,
             )
             for topic in (self._topics | self._paused).values()
             if topic.remember or all_of_them
@@ -354,6 +399,7 @@ class Topics(Service):
             rendezvous=None if remembered.rendezvous is None else remembered.rendezvous.plan,
             allow_unsigned=remembered.allow_unsigned or None,
             author_per_s=remembered.author_per_s or None,
+            keys=remembered.keys,
         )
         if not remembered.is_paused:
             await self.join(request)
@@ -416,12 +462,22 @@ class Topics(Service):
 
     def linked(self, peer: EndpointId) -> None:
         """Greet a neighbour again on its new connection, and offer a Join in topics without neighbours."""
-        now = anyio.current_time()
         for topic in self._topics.values():
             if peer in topic.join.neighbors:
                 self._deliveries.neighbor_up(topic.topic_id, peer)
-            elif not topic.join.neighbors and topic.join.add([peer], now):
+        self._offer_lonely(peer)
+
+    def _offer_lonely(self, peer: EndpointId) -> None:
+        now = anyio.current_time()
+        for topic in self._topics.values():
+            if not topic.join.neighbors and self._may_tell(peer, topic) and topic.join.add([peer], now):
                 self._book_attempt(topic)
+
+    def _may_tell(self, peer: EndpointId, topic: JoinedTopic) -> bool:
+        return self._common.may_tell(peer, (topic.topic_id, topic.rendezvous_secret))
+
+    def _listed(self) -> Sequence[tuple[TopicId, bytes | None]]:
+        return [(topic.topic_id, topic.rendezvous_secret) for topic in self._topics.values()]
 
     def unreachable(self, peer: EndpointId, error: SidecarError) -> None:
         """Record a failed dial in the topics that are trying to join through this peer."""
@@ -466,11 +522,12 @@ class Topics(Service):
         topic = JoinedTopic(
             topic_id=request.topic_id,
             name=request.name,
-            mode=request.mode or Mode(self._config.gossip.mode),
+            mode=Mode.SIGNED if request.keys else request.mode or Mode(self._config.gossip.mode),
             max_message_bytes=request.max_message_bytes or self._config.gossip.max_message_bytes,
             join=JoinSupervisor(self._own_id, self._rng),
             queue=Queue(request.topic_id, self._timer_queue, self._emit),
             recorder=self._recorders.get(request.topic_id),
+            keys=request.keys,
         )
         self._topics[request.topic_id] = topic
         return topic
@@ -491,6 +548,7 @@ class Topics(Service):
         """Rejoin a topic that we left temporarily, restoring its settings, known peers and counters."""
         request = replace(
             request,
+            keys=paused.keys,
             name=paused.name or request.name,
             mode=request.mode or paused.mode,
             max_message_bytes=request.max_message_bytes or paused.max_message_bytes,
@@ -522,6 +580,7 @@ class Topics(Service):
         if self._rendezvous:
             self._rendezvous.withdraw(topic.topic_id)
         self.swarm.handle(QuitTopic(topic.topic_id))
+        self.swarm.guard(topic.topic_id, None)
         self._timer_queue.cancel(("attempt", topic.topic_id))
         self._timer_queue.cancel(("send queue", topic.topic_id))
         topic.queue.fail_all(keeps_history=keeps_history)
@@ -533,7 +592,8 @@ class Topics(Service):
         """Start searching for the topic's members, or restart the search if its configuration changed."""
         if self._rendezvous is None:
             return
-        plan = topic.plan or Plan(tuple(self._config.rendezvous.schemes))
+        schemes = topic.plan.schemes if topic.plan else tuple(self._config.rendezvous.schemes)
+        plan = Plan(schemes, topic.rendezvous_secret)
         if "tracker" in plan.schemes and topic.latest is None:
             topic.latest = deque(maxlen=LATEST_MESSAGES)
         self._rendezvous.start(
@@ -594,6 +654,17 @@ class Topics(Service):
             instants=self._instants,
             now=now,
         )
+
+
+def _check_access(topic: JoinedTopic | None, request: JoinRequest) -> None:
+    """Raise ModeMismatch if a request would change who may enter a topic, or weaken a private one."""
+    keys = topic.keys if topic else request.keys
+    if topic and request.keys and (keys is None or keys.is_keeper > request.keys.is_keeper):
+        raise ModeMismatch(f"the topic is joined with access {topic.access}: leave it first")
+    if keys and (request.allow_unsigned or request.mode not in (None, Mode.SIGNED)):
+        raise ModeMismatch("a private topic has mode signed and allows no unsigned messages")
+    if keys and request.rendezvous and request.rendezvous.secret:
+        raise ModeMismatch("a private topic's rendezvous derives from its key: leave out secret_b64")
 
 
 def _apply(topic: JoinedTopic, request: JoinRequest) -> None:

@@ -13,10 +13,13 @@ MAX_WAITING_BYTES = 512 * 1024  # Limit on bytes queued for one peer while it is
 
 
 class WaitingFrames:
-    """A bounded queue of outgoing frames for each peer that is not connected yet."""
+    """A bounded queue of outgoing frames for each peer that is not connected yet, or owes us a proof."""
 
     def __init__(self) -> None:
         self._frames: dict[EndpointId, list[Frame]] = {}
+
+    def __contains__(self, peer: object) -> bool:
+        return peer in self._frames
 
     def add(self, peer: EndpointId, frame: Frame) -> bool:
         """Add a frame; return False when the peer's queue is full."""

@@ -144,6 +144,7 @@ class TopicState(Struct):
     driver: Driver
     is_ordered: bool
     max_message_bytes: int
+    is_private: bool = False
     rates: BucketPerKey | None = None  # One bucket per author, if the application limits their rate.
     per_s: int = 0
     neighbors: dict[EndpointId, Neighbor] = field(default_factory=dict)

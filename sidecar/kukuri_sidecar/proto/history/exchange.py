@@ -62,6 +62,7 @@ class HistoryExchange(Struct):
     archive: Archive
     rng: Rng
     largest_bytes: int = 0  # The size of the largest signed message that we accept.
+    is_private: bool = False
     fetch_from: float = -inf  # We request nothing before this time.
     partners: dict[EndpointId, _Partner] = field(default_factory=dict)
 
@@ -149,7 +150,7 @@ class HistoryExchange(Struct):
                 yield peer, None
             if now >= self._request_at(partner) and may_send(peer):
                 partner.requested_at, partner.request_at = now, now + REFRESH_S
-                partner.fetch = Fetch(self._request(wall_ms), now)
+                partner.fetch = Fetch(self._request(wall_ms), now, is_private=self.is_private)
                 yield peer, partner.fetch.request
             if partner.request and now >= partner.answer_at and may_send(peer):
                 yield peer, self._next_page(partner, partner.request, now)

@@ -171,6 +171,11 @@ class BoundedConnection(QuicConnection):
         """The negotiated ALPN protocol, or an empty string until it is negotiated."""
         return (self.tls.alpn_negotiated or "") if self.has_tls else ""
 
+    @property
+    def binding(self) -> bytes:
+        """A secret that only the two ends of this connection know."""
+        return self.tls.binding
+
     def release(self) -> None:
         """Break aioquic's reference cycles, which frees 44 KiB without waiting for garbage collection.
 

@@ -95,6 +95,7 @@ class ConnectionCore:
         "_shown_address",
         "_table",
         "alpn",
+        "binding",
         "cids",
         "dialled_at",
         "due",
@@ -117,6 +118,7 @@ class ConnectionCore:
         self.inbound = paths is None
         self.peer = peer
         self.alpn = alpn
+        self.binding = b""
         self.phase = Phase.HANDSHAKING
         self.dialled_at = -inf
         self.established_at = inf
@@ -580,7 +582,7 @@ class ConnectionCore:
             return
         self._quic.end_handshake()
         self.peer = proven
-        self.alpn = self._quic.alpn
+        self.alpn, self.binding = self._quic.alpn, self._quic.binding
         self.phase = Phase.LIVE
         self._shown_address = self.address
         self.established_at = self._pinged_at = now

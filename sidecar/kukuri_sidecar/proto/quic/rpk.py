@@ -72,7 +72,7 @@ class RawPublicKey:
 
 
 _LASTING = (
-    *("state", "alpn_negotiated", "found_peer", "_peer_certificate"),
+    *("state", "alpn_negotiated", "found_peer", "_peer_certificate", "binding"),
     # aioquic reads these two attributes when a session ticket arrives after the handshake.
     *("_receive_buffer", "new_session_ticket_cb"),
 )
@@ -104,6 +104,7 @@ class RawKeyContext(tls.Context):
         self.update_traffic_key_cb = replaced.update_traffic_key_cb
         # The id that the peer claimed. It may be unverified, so use it only in error messages.
         self.found_peer: EndpointId | None = None
+        self.binding = b""  # The channel binding `tls-exporter` (RFC 9266), once the handshake is done.
         self._expected_peer = expected_peer
         self._signature_algorithms = [tls.SignatureAlgorithm.ED25519]
         self._supported_groups = [tls.Group.X25519]
@@ -141,6 +142,15 @@ class RawKeyContext(tls.Context):
                 speaks = len(value) > 1 and value[0] == len(value) - 1 and RAW_PUBLIC_KEY in value[1:]
             if not speaks:
                 raise tls.AlertUnsupportedCertificate("peer does not use raw public keys")
+
+    # The exporter's secret covers the same transcript as the server's first application key (RFC 8446 7.1).
+    def _setup_traffic_protection(self, direction: tls.Direction, epoch: tls.Epoch, label: bytes) -> None:
+        super()._setup_traffic_protection(direction, epoch, label)
+        if label == b"s ap traffic" and (schedule := self.key_schedule):
+            algorithm, empty = schedule.algorithm, schedule.hash_empty_value
+            secret = schedule.derive_secret(b"exp master")
+            secret = tls.hkdf_expand_label(algorithm, secret, b"EXPORTER-Channel-Binding", empty, len(secret))
+            self.binding = tls.hkdf_expand_label(algorithm, secret, b"exporter", empty, 32)
 
     # Parse the peer's certificate as a raw public key; aioquic's version of this method expects X.509.
     def _set_peer_certificate(self, certificate: tls.Certificate) -> None:

@@ -34,7 +34,9 @@ class HistoryParams(Params):
     max_bytes: Annotated[
         int,
         Meta(
-            ge=1, le=MAX_BYTES, description="Maximum size of all messages: their payloads and 115 bytes each."
+            ge=1,
+            le=MAX_BYTES,
+            description="Maximum size of all messages: their payloads and 115 bytes each, or 219 if private.",
         ),
     ] = 4 << 20
 
@@ -93,7 +95,10 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
     from kukuri_sidecar.wire.envelope import parse_envelope
     from kukuri_sidecar.wire.hashes import message_id
 
-    archive = call.server.node.history.archive(read_topic_id(params.topic_id, "topic_id"))
+    topic_id = read_topic_id(params.topic_id, "topic_id")
+    archive, keys = call.server.node.history.archive(topic_id), call.server.node.topics.keys_of(topic_id)
+    if keys and keys.is_keeper:
+        raise ModeMismatch("a keeper cannot read: join with a member's invitation")
     messages: list[HistoryMessage] = []
     size, last = 0, b""
     for position, content in archive.newest_first(None if params.before is None else _cursor(params.before)):
@@ -101,11 +106,10 @@ def topic_history(call: Call, params: TopicHistoryParams) -> TopicHistoryResult:
         if len(messages) == params.limit or size > PAGE_BYTES:
             return TopicHistoryResult(messages, last.hex())
         last = position
-        if one := parse_envelope(content):
+        one = parse_envelope(content)
+        if one and (payload := keys.open(one) if keys else one.payload) is not None:
             name = message_id(content).hex()
-            messages.append(
-                HistoryMessage(name, one.payload, one.author.hex(), one.session, one.seq, one.ts_ms)
-            )
+            messages.append(HistoryMessage(name, payload, one.author.hex(), one.session, one.seq, one.ts_ms))
     return TopicHistoryResult(messages, None)
 
 

@@ -8,6 +8,7 @@ from msgspec import Meta
 
 from kukuri_sidecar.common_types import (
     PAGE_LIMIT,
+    Access,
     Cursor,
     EndpointIdHex,
     Limit,
@@ -110,6 +111,13 @@ class TopicInfo(Result):
         str | None,
         Meta(description="Error kind of the last failure to reach a member; null after a success."),
     ]
+    access: Annotated[
+        Access,
+        Meta(
+            description="`public`: whoever knows the id may enter. `private`: only who has the key. "
+            "`keeper`: private, and this node stores and forwards messages but cannot read or write them."
+        ),
+    ]
 
 
 class TopicListResult(Result):
@@ -151,4 +159,5 @@ def _topic_info(topic: topic_info.TopicStatus, lagged: int) -> TopicInfo:
         invalid=topic.invalid,
         lagged=lagged,
         last_error=topic.last_error,
+        access=topic.access,
     )

@@ -7,9 +7,12 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import Meta, field
+from msgspec.structs import replace
 
 from kukuri_sidecar.common_types import (
+    MAX_PEER_TEXT_CHARS,
     MAX_TIMEOUT_MS,
+    Access,
     Derive,
     MessageIdHex,
     Mode,
@@ -34,6 +37,7 @@ from kukuri_sidecar.errors import (
 )
 from kukuri_sidecar.rpc.call import Call
 from kukuri_sidecar.rpc.methods.history import HistoryParams
+from kukuri_sidecar.rpc.methods.invitations import read_invitation, read_key, read_password
 from kukuri_sidecar.rpc.methods.values import (
     MS_PER_S,
     invalid,
@@ -47,6 +51,7 @@ if TYPE_CHECKING:
     from kukuri_sidecar.node.config.fields import Config
     from kukuri_sidecar.node.rendezvous.search import Plan
     from kukuri_sidecar.node.topics.publisher import Published
+    from kukuri_sidecar.node.topics.topics import JoinRequest
     from kukuri_sidecar.node.topics.turns import Turn
     from kukuri_sidecar.wire.ids import TopicId
 
@@ -67,14 +72,14 @@ class RendezvousParams(Params):
     secret_b64: Annotated[
         Annotated[bytes, Meta(min_length=1, max_length=256)] | None,
         Meta(
-            description="Find only members that use the same secret, in standard base64. null: everybody who "
-            "knows the topic."
+            description="Find only members that use the same secret, in standard base64. This hides a "
+            "topic but does not lock it; `password` does. null: everybody who knows the topic."
         ),
     ] = None
 
 
 class TopicJoinParams(Params):
-    """Params of `topic.join`. Give exactly one of `topic` and `topic_id`."""
+    """Params of `topic.join`. Give `topic`, `topic_id`, `invitation` or `key_hex`."""
 
     topic: Annotated[
         Annotated[str, Meta(min_length=1, max_length=256)] | None,
@@ -156,6 +161,27 @@ class TopicJoinParams(Params):
             "the setting, which is off for a new topic. A new value replaces the old one as a whole."
         ),
     ] = None
+    password: Annotated[
+        Annotated[str, Meta(min_length=1, max_length=1024)] | None,
+        Meta(
+            description="Join the private topic that `topic` and this password determine; another password "
+            "is another topic. Case and spaces matter, Unicode normalisation does not."
+        ),
+    ] = None
+    key_hex: Annotated[
+        Annotated[str, Meta(max_length=256)] | None,
+        Meta(
+            description="Join the private topic of this key: 32 random bytes, as 64 hex digits. `topic` is "
+            "then only a label."
+        ),
+    ] = None
+    invitation: Annotated[
+        Annotated[str, Meta(max_length=MAX_PEER_TEXT_CHARS)] | None,
+        Meta(
+            description="A result of `topic.invite`. It supplies the topic, members to dial and, for a new "
+            "topic, the options that the call leaves out. Pasted text is cleaned."
+        ),
+    ] = None
 
 
 class TopicJoinResult(Result):
@@ -175,6 +201,16 @@ class TopicJoinResult(Result):
         Meta(
             description="A warning in English if the name begins or ends with a space, is not NFC or holds "
             "invisible characters. The name is used unchanged. Always null with `derive` `folded`."
+        ),
+    ]
+    name: Annotated[
+        str | None, Meta(description="The topic's name, also from an invitation; null: it has none.")
+    ]
+    access: Annotated[
+        Access,
+        Meta(
+            description="`public`: whoever knows the id may enter. `private`: only who has the key. "
+            "`keeper`: private, and this node stores and forwards messages but cannot read or write them."
         ),
     ]
 
@@ -274,32 +310,39 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
 
     If you paused the topic with `topic.leave`, the call resumes it with its previous options, except those
     that you pass.
+
+    With `password` or `key_hex` the topic is private: only who has the key gets in or can read. Its mode is
+    `signed`. Keep the key or pass `remember`, because its id alone joins nothing but an empty public topic.
     """
     from kukuri_sidecar.node.topics.envelopes import Mode
     from kukuri_sidecar.node.topics.topics import JoinRequest
     from kukuri_sidecar.wire.topic_names import name_note
 
-    if (params.topic is None) == (params.topic_id is None):
-        raise invalid("topic", "exactly one of topic and topic_id is expected")
-    if params.topic is not None:
-        topic_id = _derive(params.topic, params.derive)
+    if params.invitation is None:
+        base, limits = await _which_topic(params), None
+    elif (params.topic, params.topic_id, params.password, params.key_hex) != (None,) * 4:
+        raise invalid(
+            "invitation", "it determines the topic: leave out topic, topic_id, password and key_hex"
+        )
     else:
-        topic_id = read_topic_id(params.topic_id or "", "topic_id")
+        base, limits = read_invitation(params.invitation, call.server.node.context.config)
+        if call.server.node.topics.find(base.topic_id):
+            base, limits = (
+                JoinRequest(base.topic_id, base.name, base.bootstrap, None, None, keys=base.keys),
+                None,
+            )
     node = call.server.node
-    joined = await node.history.join(
-        JoinRequest(
-            topic_id=topic_id,
-            name=params.topic,
-            bootstrap=tuple(read_peer(text, index) for index, text in enumerate(params.bootstrap)),
-            mode=None if params.mode is None else Mode(params.mode),
-            max_message_bytes=params.max_message_bytes,
-            remember=params.remember,
-            rendezvous=None if params.rendezvous is None else _plan(params.rendezvous, node.context.config),
-            allow_unsigned=params.allow_unsigned,
-            author_per_s=params.author_per_s,
-        ),
-        None if params.history is None else params.history.limits(),
-    )
+    options = {
+        "bootstrap": base.bootstrap + tuple(read_peer(text, at) for at, text in enumerate(params.bootstrap)),
+        "mode": params.mode and Mode(params.mode),
+        "max_message_bytes": params.max_message_bytes,
+        "remember": params.remember,
+        "rendezvous": params.rendezvous and _plan(params.rendezvous, node.context.config),
+        "allow_unsigned": params.allow_unsigned,
+        "author_per_s": params.author_per_s,
+    }
+    request = replace(base, **{name: value for name, value in options.items() if value is not None})
+    joined = await node.history.join(request, params.history.limits() if params.history else limits)
     return TopicJoinResult(
         topic_id=joined.topic_id.hex(),
         state=literal(joined.state),
@@ -307,7 +350,31 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
         max_payload_bytes=joined.max_payload_bytes,
         created=joined.created,
         note=name_note(params.topic) if params.topic and params.derive != "folded" else None,
+        name=joined.name,
+        access=joined.access,
     )
+
+
+async def _which_topic(params: TopicJoinParams) -> JoinRequest:
+    """Return a request without options for the topic that the params name, other than by invitation."""
+    from kukuri_sidecar.node.topics.envelopes import Mode
+    from kukuri_sidecar.node.topics.topics import JoinRequest
+
+    if params.key_hex is not None:
+        if params.topic_id is not None or params.password is not None:
+            raise invalid("key_hex", "the key determines the topic: leave out topic_id and password")
+        keys = read_key(params.key_hex)
+    elif (params.topic is None) == (params.topic_id is None):
+        raise invalid("topic", "exactly one of topic and topic_id is expected")
+    elif params.topic is None:
+        if params.password is not None:
+            raise invalid("password", "a password needs the topic's name, not its id")
+        return JoinRequest(read_topic_id(params.topic_id or "", "topic_id"), None, (), None, None)
+    elif params.password is None:
+        return JoinRequest(_derive(params.topic, params.derive), params.topic, (), None, None)
+    else:
+        keys = await read_password(params.password, _derive(params.topic, params.derive))
+    return JoinRequest(keys.topic_id, params.topic, (), Mode.SIGNED, None, keys=keys)
 
 
 @rpc("topic.leave", errors=(UnknownTopic, StorageError))
@@ -322,7 +389,10 @@ async def topic_leave(call: Call, params: TopicLeaveParams) -> TopicLeaveResult:
     return TopicLeaveResult(state=literal(state))
 
 
-@rpc("topic.publish", errors=(UnknownTopic, MessageTooLarge, NoNeighbors, DuplicateMessage, RateLimited))
+@rpc(
+    "topic.publish",
+    errors=(UnknownTopic, MessageTooLarge, NoNeighbors, DuplicateMessage, RateLimited, ModeMismatch),
+)
 def topic_publish(
     call: Call, params: TopicPublishParams
 ) -> TopicPublishResult | Awaitable[TopicPublishResult]:

@@ -1,0 +1,55 @@
+"""Keeps a private topic's frames from and to each connection until its peer has proved its membership.
+
+A wrong proof gets no reaction, so an outsider cannot tell whether we are in the topic.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from weakref import WeakSet
+
+from kukuri_sidecar.node.peers.link import Frame, Link
+from kukuri_sidecar.node.peers.links import Links
+from kukuri_sidecar.node.topics.waiting_frames import WaitingFrames
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.private_topic import PROOF_PREFIX, TopicKeys, is_answer
+
+
+class Gate:
+    """Exchanges the proofs of one private topic."""
+
+    def __init__(self, keys: TopicKeys, own_id: EndpointId, links: Links) -> None:
+        self.proven: WeakSet[Link] = WeakSet()
+        self.waiting = WaitingFrames()
+        self._keys = keys
+        self._own_id = own_id
+        self._links = links
+
+    def prove(self, link: Link, *, is_answer: bool = False) -> None:
+        """Send our proof. Unless it answers the peer's, it asks for one."""
+        link.write(
+            self._keys.topic_id, self._keys.proof(link.connection.binding, self._own_id, is_answer=is_answer)
+        )
+        if not link.connection.is_closed and link is not self._links.get(link.peer):
+            link.finish()  # An open stream would keep a spare connection from closing.
+
+    def hold(self, link: Link, frame: Frame) -> bool:
+        """Keep a frame until the peer's proof arrives; return False if it is dropped instead."""
+        if frame.is_last:
+            return False
+        if link.peer not in self.waiting:
+            self.prove(link)
+        return self.waiting.add(link.peer, frame)
+
+    def admit(self, link: Link, bodies: Sequence[bytes]) -> list[bytes]:
+        """Check the proofs among received frames, and return the other frames that follow a valid one."""
+        admitted = []
+        for body in bodies:
+            if not body.startswith(PROOF_PREFIX):
+                if link in self.proven:
+                    admitted.append(body)
+            elif self._keys.is_proof(body, link.connection.binding, link.peer):
+                self.proven.add(link)
+                if not is_answer(body):
+                    self.prove(link, is_answer=True)
+        return admitted

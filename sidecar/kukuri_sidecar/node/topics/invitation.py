@@ -1,0 +1,111 @@
+"""An invitation: one string with a topic, its settings and a few members (docs/wire/private.md)."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec import Meta, Struct
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.node.config.fields import Scheme
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.wire.addr import PeerHint
+from kukuri_sidecar.wire.base_n import decode_base32, encode_base32
+from kukuri_sidecar.wire.hashes import derive_topic_id
+from kukuri_sidecar.wire.ids import TopicId
+from kukuri_sidecar.wire.pasted import clean_id
+from kukuri_sidecar.wire.private_topic import TopicKeys
+from kukuri_sidecar.wire.ticket import TICKET_PREFIX, parse_peer
+
+PREFIX = "kukuritopic"
+MEMBERS = 4  # An invitation names its maker and up to three others.
+_CHECK_BYTES = 4
+
+
+class Invitation(Struct, frozen=True, array_like=True):
+    """The content of an invitation. ``topic`` is a topic id if ``access`` is public, else a secret."""
+
+    version: Literal[1]
+    access: Literal["public", "private", "keeper"]
+    topic: Annotated[bytes, Meta(min_length=32, max_length=64)]
+    name: Annotated[str, Meta(min_length=1, max_length=256)] | None
+    mode: Mode
+    max_message_bytes: Annotated[int, Meta(ge=512, le=1_048_576)]
+    history: tuple[int, int, int] | None  # hours, messages, bytes
+    allow_unsigned: bool
+    author_per_s: Annotated[int, Meta(ge=0, le=100_000)]
+    schemes: Annotated[list[Scheme], Meta(max_length=3)] | None
+    rendezvous_secret: Annotated[bytes, Meta(min_length=1, max_length=256)] | None
+    members: Annotated[list[bytes], Meta(max_length=16)]  # tickets, without prefix and base32
+
+    def __repr__(self) -> str:
+        return f"Invitation({self.access})"
+
+    @property
+    def keys(self) -> TopicKeys | None:
+        """The keys of a private topic."""
+        return None if self.access == "public" else TopicKeys(self.topic)
+
+    @property
+    def topic_id(self) -> TopicId:
+        """The topic's id."""
+        return keys.topic_id if (keys := self.keys) else TopicId(self.topic)
+
+    @property
+    def hints(self) -> tuple[PeerHint, ...]:
+        """The members to dial. Raises DecodeError."""
+        return tuple(parse_peer(TICKET_PREFIX + encode_base32(member)) for member in self.members)
+
+    @property
+    def true_name(self) -> str | None:
+        """The name, unless it is that of a public topic with another id."""
+        if self.name is None or self.access != "public":
+            return self.name
+        for derive in ("blake3", "folded", "kukuri_hint", "sha512"):
+            try:
+                if derive_topic_id(self.name, derive) == self.topic:
+                    return self.name
+            except DecodeError:
+                continue
+        return None
+
+
+def member_of(ticket: str) -> bytes:
+    """Return a ticket in the form of ``Invitation.members``."""
+    return decode_base32(ticket.removeprefix(TICKET_PREFIX))
+
+
+def encode_invitation(invitation: Invitation) -> str:
+    """Return the string that people pass on."""
+    body = msgspec.msgpack.encode(invitation)
+    return PREFIX + encode_base32(body + _checksum(body))
+
+
+def decode_invitation(pasted: str) -> Invitation:
+    """Read an invitation as people paste it. Raises DecodeError("invitation"), which never quotes it."""
+    _, *texts = clean_id(pasted).lower().split(PREFIX)
+    if len(texts) != 1:
+        reason = "give one invitation at a time" if texts else f"an invitation begins with {PREFIX!r}"
+        raise DecodeError("invitation", 0, reason)
+    try:
+        raw = decode_base32(texts[0])
+    except DecodeError:
+        raw = b""
+    body, check = raw[:-_CHECK_BYTES], raw[-_CHECK_BYTES:]
+    if check != _checksum(body):
+        raise DecodeError("invitation", 0, "cut short or altered: copy all of it, and nothing behind it")
+    try:
+        invitation = msgspec.msgpack.decode(body, type=Invitation)
+        is_keeper = invitation.access == "keeper"
+        is_sound = len(invitation.topic) == (64 if is_keeper else 32) and invitation.hints is not None
+    except (msgspec.MsgspecError, UnicodeError, RecursionError, DecodeError):
+        is_sound = False
+    if not is_sound:
+        raise DecodeError("invitation", 0, "not in a format that this version reads: update the application")
+    return invitation
+
+
+def _checksum(body: bytes) -> bytes:
+    return hashlib.sha256(body).digest()[:_CHECK_BYTES]

@@ -1,0 +1,86 @@
+"""Makes invitations to our topics, and turns an invitation into the request to join."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kukuri_sidecar.errors import DecodeError, ModeMismatch
+from kukuri_sidecar.node.config.fields import Config
+from kukuri_sidecar.node.peers.address_book import AddressBook
+from kukuri_sidecar.node.rendezvous.search import Plan
+from kukuri_sidecar.node.topics.envelopes import Mode
+from kukuri_sidecar.node.topics.invitation import MEMBERS, Invitation, encode_invitation, member_of
+from kukuri_sidecar.node.topics.topic import JoinedTopic
+from kukuri_sidecar.node.topics.topics import JoinRequest
+from kukuri_sidecar.proto.history.limits import HistoryLimits
+from kukuri_sidecar.wire.addr import EndpointAddr, SocketAddr, is_ip_literal
+from kukuri_sidecar.wire.ids import EndpointId
+from kukuri_sidecar.wire.ticket import encode_ticket
+
+ADDRESSES_PER_MEMBER = 2
+
+
+def invite(topic: JoinedTopic, own_ticket: str, book: AddressBook, *, for_keeper: bool) -> str:
+    """Return an invitation. Raises ModeMismatch if a keeper is to invite a member."""
+    keys, limits = topic.keys, topic.recorder.limits if topic.recorder else None
+    if keys and keys.is_keeper and not for_keeper:
+        raise ModeMismatch("a keeper has no key to pass on: it can invite only another keeper")
+    # Peers that the host named come first, because a keeper among them is the most likely to be there.
+    named = [peer for peer in topic.bootstrap if peer in topic.join.neighbors]
+    others = list(dict.fromkeys([*named, *topic.join.neighbors, *topic.bootstrap]))
+    return encode_invitation(
+        Invitation(
+            version=1,
+            access="public" if keys is None else "keeper" if for_keeper else "private",
+            topic=bytes(topic.topic_id)
+            if keys is None
+            else keys.keeper_secret
+            if for_keeper
+            else keys.secret,
+            name=None if keys and for_keeper else topic.name,
+            mode=topic.mode,
+            max_message_bytes=topic.max_message_bytes,
+            history=(limits.hours, limits.max_messages, limits.max_bytes) if limits else None,
+            allow_unsigned=topic.allow_unsigned,
+            author_per_s=topic.author_per_s or 0,
+            schemes=list(topic.plan.schemes) if topic.plan else None,
+            rendezvous_secret=topic.plan.secret if topic.plan else None,
+            members=[
+                member_of(own_ticket),
+                *(member_of(_ticket(one, book)) for one in others[: MEMBERS - 1]),
+            ],
+        )
+    )
+
+
+def accept(invitation: Invitation, config: Config) -> tuple[JoinRequest, HistoryLimits | None]:
+    """Return how to join the topic. Raises DecodeError if the settings do not fit together."""
+    keys, limits, plan = invitation.keys, None, None
+    if invitation.history:
+        try:
+            values = dict(zip(HistoryLimits.__struct_fields__, invitation.history, strict=True))
+            limits = msgspec.convert(values, HistoryLimits)
+        except msgspec.ValidationError:
+            raise DecodeError("invitation", 0, "its history exceeds the limits of this version") from None
+    if invitation.schemes is not None:
+        # Nobody else may make a node search for members if its own configuration forbids that.
+        plan = Plan(
+            tuple(invitation.schemes if config.rendezvous.schemes else ()), invitation.rendezvous_secret
+        )
+    request = JoinRequest(
+        topic_id=invitation.topic_id,
+        name=invitation.true_name,
+        bootstrap=invitation.hints,
+        mode=Mode.SIGNED if keys else invitation.mode,
+        max_message_bytes=invitation.max_message_bytes,
+        rendezvous=plan,
+        allow_unsigned=invitation.allow_unsigned,
+        author_per_s=invitation.author_per_s,
+        keys=keys,
+    )
+    return request, limits
+
+
+def _ticket(peer: EndpointId, book: AddressBook) -> str:
+    direct = [SocketAddr(*host) for host in book.hosts(peer) if is_ip_literal(host)]
+    return encode_ticket(EndpointAddr(peer, tuple(direct[:ADDRESSES_PER_MEMBER]), book.relays(peer)[:1]))
