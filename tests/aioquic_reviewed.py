@@ -44,7 +44,7 @@ _OVERRIDDEN: dict[str, str] = {
     # Our override parses the peer's raw public key and checks that it is the key we dialled.
     "Context._set_peer_certificate": "492eec334d44a975",
     # Our override derives the TLS exporter's secret beside the server's first application key.
-    "Context._setup_traffic_protection": "XXXX",
+    "Context._setup_traffic_protection": "d3b37a2c51f2d3ff",
     # Our override rejects a client that presents no public key.
     "Context._server_handle_certificate": "bb479a368cd22382",
 }

@@ -41,7 +41,7 @@ def _start(binary: Path, is_quick: bool) -> Iterator[Row]:
 def _signed(binary: Path, is_quick: bool) -> Iterator[Row]:
     import signed  # late, like the next ones, so that `missing` can report an incomplete environment
 
-    variants = ("unsigned", "rust", "signed", "history")
+    variants = ("unsigned", "rust", "signed", "private", "history")
     return signed.measure([str(binary)], variants, 1.0 if is_quick else signed.SECONDS)
 
 

@@ -22,7 +22,7 @@ from talk import HERE, Run, RustPair, SidecarPair, exchange
 
 from peers.sidecar import command
 
-PARTS = ("unsigned", "signed", "history", "rust", "rate")
+PARTS = ("unsigned", "signed", "history", "private", "rust", "rate")
 RATE = 1_000
 MESSAGE_BYTES = 256
 SECONDS = 60.0
@@ -32,6 +32,7 @@ PROFILES = ROOT / ".cache" / "bench"  # the system's temporary folder may be in 
 MAX_P99_MS = 10
 MAX_RSS_MB = 100
 MAX_CPU_RATIOS = {"unsigned": 1.5, "rust": 2.0}
+MAX_PRIVATE_RATIOS = {"signed": 1.2}
 
 RATE_AIM = 5_000
 RATE_RESOLUTION = 500
@@ -73,6 +74,7 @@ def measure(
             "unsigned": SidecarPair(binary, HERE, *arguments, join={"mode": "raw"}),
             "signed": SidecarPair(binary, HERE, *arguments, join={"mode": "signed"}),
             "history": SidecarPair(binary, HERE, *arguments, join=with_history, profiles=Path(profiles)),
+            "private": SidecarPair(binary, HERE, *arguments, join={"key_hex": os.urandom(32).hex()}),
         }
         if rust := rust_peer():
             pairs["rust"] = RustPair(rust, HERE, "--signed")
@@ -82,6 +84,7 @@ def measure(
             "unsigned",
             "rust",
             "signed",
+            "private",
             "history",
         )  # a variant's rows need those that it is compared with
         runs: dict[str, list[Run]] = {name: [] for name in order if name in pairs and name in parts}
@@ -124,7 +127,7 @@ def _carries(pair: SidecarPair, rate: int, seconds: float) -> bool:
 def _rows(name: str, runs: dict[str, list[Run]]) -> Iterator[Row]:
     """Losses are summed over the turns, memory is their maximum, and the rest their median."""
     own = runs[name]
-    has_goals = name in ("signed", "history")
+    has_goals = name in ("signed", "history", "private")
 
     def row(what: str, value: str, goal: str = "", is_reached: bool = True, **figures: float) -> Row:
         verdict = (goal, is_reached) if has_goals and goal else ("", None)
@@ -148,7 +151,7 @@ def _rows(name: str, runs: dict[str, list[Run]]) -> Iterator[Row]:
     hosts = median(run.hosts_cpu_us for run in own)
     value = f"{sender + receiver:.0f} = sender {sender:.0f} + receiver {receiver:.0f}; hosts {hosts:.0f}"
     yield row("CPU us/message", value, cpu_us=sender + receiver)
-    for other, most in MAX_CPU_RATIOS.items():
+    for other, most in (MAX_PRIVATE_RATIOS if name == "private" else MAX_CPU_RATIOS).items():
         if not has_goals:
             break
         if other not in runs:

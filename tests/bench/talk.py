@@ -55,7 +55,7 @@ class SidecarPair:
         limits: dict[str, int] | None = None,
         profiles: Path | None = None,
     ) -> None:
-        self._join = {"topic_id": TOPIC, **(join or {})}
+        self._join = {**({} if "key_hex" in (join or {}) else {"topic_id": TOPIC}), **(join or {})}
         self._limits = limits or {}
         self._profiles = profiles
         self._command = [str(binary), *arguments]
@@ -81,14 +81,13 @@ class SidecarPair:
         info = answered(first, request("node.info"))["result"]
         address = f"{info['endpoint_id']}@{info['addresses'][0]['address']}"
         answered(second, request("events.subscribe"))
-        answered(first, request("topic.join", self._join))
+        self._topic_id = answered(first, request("topic.join", self._join))["result"]["topic_id"]
         second.write(request("topic.join", {**self._join, "bootstrap": [address]}))
         _read_until(second, b'"state":"joined"')
         return first, second
 
-    @staticmethod
-    def publish(payload_b64: str, serial: int) -> bytes:
-        return request("topic.publish", {"topic_id": TOPIC, "payload_b64": payload_b64}, serial + 1)
+    def publish(self, payload_b64: str, serial: int) -> bytes:
+        return request("topic.publish", {"topic_id": self._topic_id, "payload_b64": payload_b64}, serial + 1)
 
 
 class RustPair:

@@ -1,6 +1,6 @@
 """`make sim-delivery`: is the delivery contract kept, whatever a seed lets go wrong?
 
-python -m sim.delivery --seeds 1000 [--first 0] [--workers 2]
+python -m sim.delivery --seeds 1000 [--first 0] [--workers 2] [--private]
 python -m sim.delivery --seed 7 -v    # with its plan and what each host saw when
 """
 
@@ -30,7 +30,7 @@ from sim.judge import Verdict, judge, spans
 SHOWN_FAULTS = 6
 
 
-def simulate(seed: int, *, is_verbose: bool = False) -> Verdict:
+def simulate(seed: int, *, is_verbose: bool = False, is_private: bool = False) -> Verdict:
     """Play and judge one seed. An exception of the program is a fault like any other."""
 
     async def inline(function, *arguments, **_):
@@ -43,7 +43,7 @@ def simulate(seed: int, *, is_verbose: bool = False) -> Verdict:
         patch.object(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True),
         patch.object(trio_run, "_r", Random(seed)),
     ):
-        run = Run(plan, Random(f"run {seed}"), Path(folder))
+        run = Run(plan, Random(f"run {seed}"), Path(folder), is_private=is_private)
         try:
             anyio.run(run.play, backend="trio", backend_options={"clock": MockClock(autojump_threshold=0)})
         except Exception as error:
@@ -98,6 +98,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--seed", type=int, help="only this one")
+    parser.add_argument("--private", action="store_true", help="in a private topic")
     parser.add_argument("-v", "--verbose", action="store_true")
     options = parser.parse_args()
     seeds = range(options.first, options.first + options.seeds) if options.seed is None else [options.seed]
@@ -106,7 +107,9 @@ def main() -> int:
     with ProcessPoolExecutor(options.workers) as pool:
         each = pool.map if len(seeds) > 1 and options.workers > 1 else map
         for seed, verdict in zip(
-            seeds, each(partial(simulate, is_verbose=options.verbose), seeds), strict=True
+            seeds,
+            each(partial(simulate, is_verbose=options.verbose, is_private=options.private), seeds),
+            strict=True,
         ):
             plan = draw(seed)
             counts["mild" if plan.is_mild else "severe"] += verdict.counts

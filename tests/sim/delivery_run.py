@@ -16,6 +16,7 @@ from kukuri_sidecar.node.topics.envelopes import Mode
 from kukuri_sidecar.node.topics.topics import JoinRequest
 from kukuri_sidecar.proto.history.limits import HistoryLimits
 from kukuri_sidecar.wire.keys import SecretKey
+from kukuri_sidecar.wire.private_topic import TopicKeys
 from sim.delivery_plan import Fault, Plan, Talk
 from sim.faulty_net import FaultyNet
 from sim.judge import Host, Sent
@@ -72,7 +73,9 @@ class Process(Member):
 class Run:
     """``hosts`` is for the judge, ``story`` for people; ``unsaid`` lists the talks that were given up."""
 
-    def __init__(self, plan: Plan, rng: Random, folder: Path) -> None:
+    def __init__(self, plan: Plan, rng: Random, folder: Path, *, is_private: bool = False) -> None:
+        self._keys = TopicKeys(b"k" * 32) if is_private else None
+        self._topic_id = self._keys.topic_id if self._keys else TOPIC
         self.plan, self.rng, self.folder = plan, rng, folder
         self.net = FaultyNet(Random(rng.random()))
         self.hosts: list[Host] = []
@@ -127,7 +130,9 @@ class Run:
             known = [others[number] for number in (member - 1, member + 1) if number in others]
         else:
             known = self.rng.sample(list(others.values()), min(len(others), self.rng.randint(1, 2)))
-        request = JoinRequest(TOPIC, None, tuple(one.hint for one in known), Mode.SIGNED, 1 << 20)
+        request = JoinRequest(
+            self._topic_id, None, tuple(one.hint for one in known), Mode.SIGNED, 1 << 20, keys=self._keys
+        )
         await process.history.join(request, ROOMY if plan.has_history else None)
         self._current[member] = process
         self._tell(f"{process.host.name} joins through {[one.host.name for one in known]}")
@@ -191,7 +196,7 @@ class Run:
     def _publish(self, payload: bytes, keep: bool, confirm: bool, process: Process) -> None:
         is_stored = self.plan.has_history and keep and len(payload) <= STORED_BYTES
         result = process.topics.publish(
-            TOPIC,
+            self._topic_id,
             payload,
             neighbors_only=False,
             queue=is_stored,

@@ -55,6 +55,7 @@ class Room:
         self.peers, self.topic, self.announcer = FakePeers(), FakeTopic(), Announcer()
         self.nearby = LocalNetworkRendezvous(ME, self.peers, timer_queue)  # type: ignore[arg-type]  # a stand-in
         self.nearby.announcer = self.announcer
+        self.nearby.configure(probes=True)
 
     def join(self, topic_id: TopicId = TOPIC, secret: bytes | None = None) -> None:
         plan = Plan(("announce",), secret)

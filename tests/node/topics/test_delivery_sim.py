@@ -18,6 +18,13 @@ def test_hosts_see_the_delivery_contract_kept(number: int) -> None:
     assert verdict.counts["heard"]
 
 
+@pytest.mark.parametrize("number", [0, 11, 72])
+def test_a_private_topic_keeps_the_contract_too(number: int) -> None:
+    verdict = simulate(number, is_private=True)
+    assert verdict.faults == []
+    assert verdict.counts["heard"]
+
+
 @pytest.mark.anyio
 async def test_5000_messages_at_1000_a_second_are_never_held_back(rng: Random, tmp_path: Path) -> None:
     talk = Talk(0, START_S, 5000, per_s=1000, max_bytes=256, keep_share=1, confirm_share=0)
