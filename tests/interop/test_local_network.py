@@ -11,6 +11,7 @@ from contextlib import suppress
 import anyio
 import pytest
 
+from kukuri_sidecar.node.rendezvous.local_network import GUESS_AFTER_S
 from peers.lan import lan
 from peers.peer import PeerError, rust_peer
 from peers.sidecar import Json, RpcError, Sidecar, node
@@ -126,7 +127,9 @@ async def test_a_sidecar_without_anybody_asks_a_rust_node_for_its_topic() -> Non
     with lan("a", "b", "c") as room:
         room["b"].route_groups()
         room["c"].route_groups()
-        async with node(config=LOCAL_ONLY, prefix=room["a"].prefix) as ours:
+        async with node(
+            config={**LOCAL_ONLY, "local": {"probe_iroh_nodes": True}}, prefix=room["a"].prefix
+        ) as ours:
             topic_id = (await ours.call("topic.join", topic=TOPIC))["topic_id"]
             inside = rust_peer(bind=f"{room['b'].address}:0", mdns=True, prefix=room["b"].prefix)
             outside = rust_peer(bind=f"{room['c'].address}:0", mdns=True, prefix=room["c"].prefix)
@@ -137,6 +140,22 @@ async def test_a_sidecar_without_anybody_asks_a_rust_node_for_its_topic() -> Non
                 with anyio.move_on_after(10):
                     await stranger.wait("connection_down", within_s=20)
                 assert len(stranger.seen("connection_up")) <= 1
+
+
+@pytest.mark.parametrize(("probes", "more"), [(False, {}), (True, {"rendezvous": {"secret_b64": "eA=="}})])
+async def test_a_rust_node_nearby_is_told_no_topic_id_unasked(probes: bool, more: Json) -> None:
+    with lan("a", "b") as room:
+        room["b"].route_groups()
+        async with (
+            node(
+                config={**LOCAL_ONLY, "local": {"probe_iroh_nodes": probes}}, prefix=room["a"].prefix
+            ) as ours,
+            rust_peer(bind=f"{room['b'].address}:0", mdns=True, prefix=room["b"].prefix) as stranger,
+        ):
+            await ours.call("topic.join", topic=TOPIC, **more)
+            await ours.call("discovery.resolve", endpoint_id=stranger.endpoint_id, sources=["local"])
+            await anyio.sleep(2 * GUESS_AFTER_S)
+            assert stranger.seen("connection_up") == []
 
 
 async def test_switched_off_we_are_neither_heard_nor_found() -> None:

@@ -55,3 +55,21 @@ async def test_an_iroh_endpoint_uses_an_echo_protocol_while_gossip_goes_on():
             await rust.connect_probe(address, "/unknown/1")
         await node.shutdown(1.0)
         tasks.cancel_scope.cancel()
+
+
+async def test_an_iroh_endpoint_shares_our_channel_binding_and_is_sent_no_byte():
+    node = await Node.open(NodeOptions(ephemeral=True, config=LOOPBACK), lambda _: None)
+    async with anyio.create_task_group() as tasks, rust_peer() as rust:
+        await tasks.start(node.run)
+        await node.topics.join(JoinRequest(TOPIC, None, (), None, None))
+        probe = await rust.connect_probe(f"{node.endpoint_id.hex()}@{node.endpoint.bound[0]}", hold_s=60)
+        with anyio.fail_after(DEADLINE_S):
+            while not node.peers.connected:  # noqa: ASYNC110
+                await anyio.sleep(0.01)
+        (connection,) = node.endpoint.connections
+        assert connection.binding == bytes(probe["binding"])
+        await node.topics.join(JoinRequest(TopicId(b"u" * 32), None, (), None, None))
+        await anyio.sleep(1.5)  # A new candidate gets its Join within a second.
+        assert (node.peers.links.traffic.bytes_out, connection.is_closed) == (0, False)
+        await node.shutdown(1.0)
+        tasks.cancel_scope.cancel()

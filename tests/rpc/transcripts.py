@@ -34,8 +34,32 @@ TYPES: dict[str, tuple[type, ...]] = {
 ADDED = {"topic.message": ["late", "author_time_ms"], "topic.published": ["reason"]}
 # The members that some results had in that release, and what each has gained.
 GAINED = {
-    ("topic_id", "state", "mode", "max_payload_bytes", "created"): {"note": None},
+    ("topic_id", "state", "mode", "max_payload_bytes", "created"): {
+        "note": None,
+        "name": "<any>",
+        "access": "public",
+    },
     ("graceful", "left_topics", "closed_connections", "unsent_messages"): {"storage_error": None},
+    (
+        "topic_id",
+        "name",
+        "state",
+        "mode",
+        "path",
+        "neighbors",
+        "known_peers",
+        "missing_bootstrap",
+        "remember",
+        "max_payload_bytes",
+        "join_attempts",
+        "next_attempt_at_ms",
+        "last_received_ms",
+        "messages_in",
+        "messages_out",
+        "invalid",
+        "lagged",
+        "last_error",
+    ): {"access": "public"},
     ("subscription",): {"warnings": []},
 }
 NAME = re.compile(r"<[A-Z]\w*>")

@@ -133,6 +133,7 @@ PROOFS: dict[str, Proof] = {
     ),
     "relay.token": Proof("secret", lambda node: node.context.config.relay.token, "secret"),
     "publish.provider": Proof("none", lambda node: node.context.config.publish.provider, "none"),
+    "local.probe_iroh_nodes": Proof(True, lambda node: node.rendezvous._nearby._probes, True),
     "local.interfaces": Proof(["lo"], lambda node: local(node).make.args[-1], ("lo",)),
     "publish.local": Proof("none", lambda node: (local(node).publishing or NOTHING).policy, "none"),
     "bootstrap_peers": Proof(

@@ -356,6 +356,9 @@ impl Node {
                             return output.error(&id, "connect_probe", format!("{error:#}"));
                         }
                     };
+                    let mut binding = [0u8; 32];
+                    let label = b"EXPORTER-Channel-Binding";
+                    let _ = connection.export_keying_material(&mut binding, label, b"");
                     output.ok(
                         &id,
                         "connect_probe",
@@ -364,6 +367,7 @@ impl Node {
                             "alpn": String::from_utf8_lossy(connection.alpn()),
                             "elapsed_us": started.elapsed().as_micros() as u64,
                             "heard": heard,
+                            "binding": binding,
                         }),
                     );
                     tokio::time::sleep(hold).await;
