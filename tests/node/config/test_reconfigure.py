@@ -53,7 +53,8 @@ async def test_other_rates_count_for_connections_that_live(world: World) -> None
     await until(lambda: one.neighbors() == 1)
     (link,) = one.peers.links._links.values()
     limits = {"publish_per_s": 1, "messages_per_s_per_peer": 7, "bytes_per_s_per_peer": 70_000}
-    one.topics.configure(config(limits=limits))
+    for service in (one.peers, one.topics):
+        service.configure(config(limits=limits))
     assert (link.intake._messages._rate, link.intake._bytes._rate) == (SLACK * 7, 70_000)
     for _ in range(2):
         assert one.publish(b"x") == "accepted"

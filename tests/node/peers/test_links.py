@@ -41,6 +41,7 @@ def test_of_simultaneous_dials_the_lesser_ids_is_written(peer, gap_s):
     for order in permutations((True, False)):
         both = [Connection(peer, inbound, index * gap_s) for index, inbound in enumerate(order)]
         assert [one.inbound for one in record(*both).connections] == [peer is GREATER, peer is LESSER]
+        assert record(*both).is_ours == (peer is GREATER), "exactly one side will close it"
 
 
 @pytest.mark.parametrize("inbound", [False, True])

@@ -27,7 +27,7 @@ class PeerRecord(Struct):
 
     # The gossip connections. We send on the last one; the others, oldest first, are spares that we only read.
     connections: list[Connection] = field(default_factory=list)
-    is_ours: bool = False  # True if we dialled the first of them.
+    is_ours: bool = False  # True if we dialled. A dial that only replaces a connection does not count.
     leases: dict[tuple[str, Hashable], None] = field(default_factory=dict)  # The keys are (ALPN, holder).
     lingers: bool = False  # True for a while after a lease on the gossip connection has ended.
     # When the host last named addresses other than the connection's, and which ones.
@@ -62,16 +62,13 @@ class PeerRecord(Struct):
         A new connection usually means that the peer has lost the old one, so the newest wins. Of simultaneous
         dials the one of the lower endpoint id wins, so that both sides choose the same.
         """
-        if not self.connections:
-            self.is_ours = not new.inbound
-            self.connections.append(new)
-            return
-        old = self.connections[-1]
-        is_tie = not (
-            old.is_closed or is_last_finishing or new.inbound == old.inbound or supersedes(new, old)
-        )
+        old = self.connections[-1] if self.connections else None
+        is_alone = old is None or old.is_closed or is_last_finishing
+        is_tie = not is_alone and old is not None and new.inbound != old.inbound and not supersedes(new, old)
         loses = is_tie and new.inbound != (new.peer < own_id)
         self.connections.insert(len(self.connections) - loses, new)
+        if is_alone or is_tie:
+            self.is_ours = not self.connections[-1].inbound
 
     def remove(self, connection: Connection) -> None:
         """Remove a closed connection. If we sent on it, the newest open spare takes its place."""
