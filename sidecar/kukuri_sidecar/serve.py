@@ -1,4 +1,4 @@
-"""The ``serve`` subcommands, which run servers (such as a relay or DHT nodes) for a private network.
+"""The ``serve`` subcommands, which run servers (such as a relay, DHT nodes or a keeper) for a network.
 
 Each command prints its addresses as one line of JSON. It exits on SIGTERM or when stdin closes. Only the
 modules of the chosen server are imported.
@@ -6,18 +6,22 @@ modules of the chosen server are imported.
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 if TYPE_CHECKING:
-    import argparse
     import asyncio
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from anyio.abc import TaskGroup
 
+    from kukuri_sidecar.node.node import Node
+    from kukuri_sidecar.node.servers.keeper import KeptTopic
+    from kukuri_sidecar.node.startup import NodeOptions
     from kukuri_sidecar.rpc.lifetime import EndWatch
+    from kukuri_sidecar.rpc.logs import LogHandler
 
     Start = Callable[[TaskGroup], Awaitable[dict[str, list[str]]]]
     """A function that starts the servers and returns the addresses to print as JSON.
@@ -33,6 +37,9 @@ DEFAULT_ORIGIN = "iroh.test."
 DEFAULT_RELAYED_BYTES_PER_S = 1_048_576
 # Default limit on pkarr PUT requests per client IP. It lets 3,000 endpoints publish every five minutes.
 DEFAULT_PUTS_PER_S = 10
+# A keeper has this long to leave its topics and save their history, and twice as long until it is ended.
+KEEPER_STOP_S = 5.0
+STDERR_FLUSH_S = 0.1
 
 
 def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -112,6 +119,31 @@ def add_modes(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> 
             default=[DEFAULT_ORIGIN],
             help="whose names the DNS server answers; default %(default)s",
         )
+    purpose = "stay in topics and keep their history for members who are away"
+    _add_keeper_options(modes.add_parser("keeper", help=purpose, description=DESCRIPTION))
+
+
+def _add_keeper_options(keeper: argparse.ArgumentParser) -> None:
+    keeper.add_argument("--data-dir", metavar="DIR", required=True, help="holds its identity and the history")
+    keeper.add_argument("--invitations", metavar="FILE", help="the topics to keep, one invitation per line")
+    keeper.add_argument("--topic", metavar="NAME", action="append", default=[], help="keep this public topic")
+    keeper.add_argument(
+        "--exact", action="store_true", help="use the topic name as typed; default: trimmed and in NFC"
+    )
+    keeper.add_argument(
+        "--config", metavar="PATH", default=argparse.SUPPRESS, help="a configuration file, as JSON"
+    )
+    keeper.add_argument(
+        "--bind",
+        metavar="HOST:PORT",
+        action="append",
+        default=[],
+        help="an IP address, once per family; default: as configured, or else all addresses and a free port",
+    )
+    limits = keeper.add_argument_group("history of each topic; default: as its invitation says")
+    limits.add_argument("--hours", metavar="N", type=int, help="keep a message for so long")
+    limits.add_argument("--max-messages", metavar="N", type=int, help="keep at most so many messages")
+    limits.add_argument("--max-bytes", metavar="N", type=int, help="keep at most so many bytes")
 
 
 def run(arguments: argparse.Namespace, runner: Callable[[], asyncio.Runner]) -> int:
@@ -145,6 +177,98 @@ async def _run(arguments: argparse.Namespace, end: EndWatch) -> int:
         sys.stdout.write(json.dumps(line) + "\n")
         sys.stdout.flush()
     raise AssertionError("unreachable")
+
+
+def run_keeper(
+    arguments: argparse.Namespace,
+    options: NodeOptions,
+    topics: Sequence[KeptTopic],
+    runner: Callable[[], asyncio.Runner],
+) -> NoReturn:
+    """Run a keeper, then end the process."""
+    from kukuri_sidecar.program_files import exit_now
+    from kukuri_sidecar.rpc.lifetime import EXIT_INTERNAL_ERROR, EndWatch
+    from kukuri_sidecar.rpc.logs import install
+
+    end = EndWatch(0, os.getppid(), 2 * KEEPER_STOP_S)
+    logs = install(arguments.log_level, arguments.log_format)
+    with runner() as loop:
+        try:
+            code = loop.run(_keep(arguments, options, topics, end, logs))
+        except Exception:  # log it here, because exit_now prints no traceback
+            import logging
+
+            logging.getLogger(__name__).exception("the keeper failed")
+            code = EXIT_INTERNAL_ERROR
+        logs.stderr.flush(STDERR_FLUSH_S)
+        exit_now(code)
+
+
+async def _keep(
+    arguments: argparse.Namespace,
+    options: NodeOptions,
+    topics: Sequence[KeptTopic],
+    end: EndWatch,
+    logs: LogHandler,
+) -> int:
+    import asyncio
+    import json
+    from functools import partial
+
+    from kukuri_sidecar.errors import SidecarError
+    from kukuri_sidecar.node.servers.keeper import keep, overridden
+    from kukuri_sidecar.rpc.exit_codes import EXIT_CODES
+    from kukuri_sidecar.rpc.lifetime import EXIT_INTERNAL_ERROR
+    from kukuri_sidecar.rpc.methods.history import HistoryParams
+    from kukuri_sidecar.rpc.node_task import NodeTask
+
+    crash, has_ended = "the node ended by itself", asyncio.Event()
+    end.on_end(partial(_wake, asyncio.get_running_loop(), has_ended))
+    nodes, defaults = NodeTask(partial(end.end, crash)), HistoryParams().limits()
+    given = {field: getattr(arguments, field) for field in defaults.__struct_fields__}
+    overrides = {field: value for field, value in given.items() if value is not None}
+    code = 0
+    try:
+        overridden(defaults, overrides)  # A bad limit is refused before a socket is opened.
+        node = await nodes.open(options, lambda event: None)
+        log = node.context.config.log
+        logs.follow(log.level, log.format, log.modules)
+        topic_ids = await keep(node, topics, defaults, overrides)
+    except SidecarError as exc:
+        _tell(exc.message)
+        code = EXIT_CODES.get(type(exc), EXIT_USAGE)
+    else:
+        for warning in _warnings(node, has_bind=bool(arguments.bind)):
+            _tell(f"warning: {warning}")
+        line = {
+            "ticket": node.local.ticket("iroh", "all")[0],
+            "endpoint_id": node.endpoint_id.hex(),
+            "addresses": [str(address) for address in node.local.addresses()],
+            "topic_ids": [topic_id.hex() for topic_id in topic_ids],
+        }
+        sys.stdout.write(json.dumps(line) + "\n")
+        sys.stdout.flush()
+        await has_ended.wait()
+    report = await nodes.stop(KEEPER_STOP_S)
+    if report and report.storage_error:
+        _tell(f"not everything is saved: {report.storage_error}")
+        return EXIT_USAGE
+    return code or (EXIT_INTERNAL_ERROR if report is None or end.reason == crash else 0)
+
+
+def _wake(loop: asyncio.AbstractEventLoop, event: asyncio.Event) -> None:
+    loop.call_soon_threadsafe(event.set)
+
+
+def _warnings(node: Node, *, has_bind: bool) -> list[str]:
+    locked = [field for field in node.opened.locked if has_bind and field.startswith("net.bind_")]
+    overruled = [f"the environment sets {field}, which overrides --bind" for field in locked]
+    return [*node.opened.warnings, *node.history.warnings, *overruled]
+
+
+def _tell(text: str) -> None:
+    sys.stderr.write(f"kukuri-sidecar serve keeper: {text}\n")
+    sys.stderr.flush()
 
 
 async def _dht(arguments: argparse.Namespace, tasks: TaskGroup) -> dict[str, list[str]]:

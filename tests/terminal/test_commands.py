@@ -183,9 +183,10 @@ def test_resolve_and_wrong_arguments() -> None:
     ("words", "wanted"),
     [
         (["do"], ["doctor"]),
-        (["serve", ""], ["dht", "relay", "pkarr-relay", "dns", "--help"]),
+        (["serve", ""], ["dht", "relay", "pkarr-relay", "dns", "keeper", "--help"]),
         (["serve", "dht", "--no"], ["--nodes"]),
         (["completion", "z"], ["zsh"]),
+        (["chat", "--p"], ["--peer", "--private", "--password-file"]),
     ],
 )
 def test_bash_completes(words: list[str], wanted: list[str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from typing import NoReturn
 
 from kukuri_sidecar.serve import add_modes
 
@@ -17,6 +18,7 @@ examples:
   kukuri-sidecar doctor                      why are no peers found?
   kukuri-sidecar chat holiday                talk with whoever is in this topic
   kukuri-sidecar chat holiday --history      also read what was said before you came
+  kukuri-sidecar chat family --private       make a private topic, print its invitation
   echo hello | kukuri-sidecar chat holiday   send one line, wait until it has arrived
   kukuri-sidecar watch --topic holiday       peers, topics and rates, live
   kukuri-sidecar resolve ID --json           where is an endpoint?
@@ -59,13 +61,16 @@ def make_parser() -> argparse.ArgumentParser:
     watch.add_argument("--seconds", metavar="N", type=float, help="end after so long")
 
     chat = _add(commands, "chat", "talk in a topic; lines of stdin are sent")
-    chat.add_argument("topic", metavar="TOPIC", help="its name; whoever uses the same one is there")
+    chat.add_argument(
+        "topic", metavar="TOPIC", nargs="?", help="its name, or an invitation; a name alone is a public topic"
+    )
     chat.add_argument("--name", default="", help="what others see; default: the beginning of your id")
     chat.add_argument(
         "--history",
         action="store_true",
         help="show and pass on the last 24 hours; hears only members who sign, as this option does",
     )
+    _add_private_options(chat)
 
     for command in (doctor, watch, chat):
         command.add_argument(
@@ -93,6 +98,38 @@ def run(arguments: argparse.Namespace) -> int:
 
     prepare()
     return explained(import_module(f"kukuri_sidecar.terminal.{arguments.command}").run, arguments)
+
+
+def _add_private_options(chat: argparse.ArgumentParser) -> None:
+    group = chat.add_argument_group("private topics and invitations")
+    entry = group.add_mutually_exclusive_group()
+    entry.add_argument("--private", action="store_true", help="make a new topic and print its invitation")
+    entry.add_argument("--ask-password", action="store_true", help="join with a password that you type")
+    entry.add_argument("--password-file", metavar="FILE", help="join with the password in this file")
+    entry.add_argument("--invitation-file", metavar="FILE", help="join with the invitation in this file")
+    group.add_argument("--invite", choices=("member", "keeper"), help="print an invitation for this role")
+    # Were these not declared, argparse would take them for the options above, and the secret for a path.
+    for option, advice in (
+        ("--password", "--ask-password or --password-file"),
+        ("--invitation", "--invitation-file"),
+    ):
+        chat.add_argument(
+            option,
+            nargs="?",
+            action=_Refused,
+            const=advice,
+            default=argparse.SUPPRESS,
+            help=argparse.SUPPRESS,
+        )
+    # This abbreviation of --peer is released, and --private would make it ambiguous.
+    chat.add_argument("--p", dest="peer", action="append", help=argparse.SUPPRESS)
+
+
+class _Refused(argparse.Action):
+    """An option that would put a secret on the command line; ``const`` names the alternatives."""
+
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> NoReturn:
+        parser.error(f"other users can see a secret in an argument: use {self.const}")
 
 
 def _add(

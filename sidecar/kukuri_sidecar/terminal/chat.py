@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 
-from kukuri_sidecar.terminal.backlog import HISTORY, Backlog, read_history
+from kukuri_sidecar.terminal.backlog import Backlog, read_history
+from kukuri_sidecar.terminal.chat_topic import choose_topic
 from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json, RpcError
 from kukuri_sidecar.terminal.outbox import DELIVERY_S, ChatOutbox
@@ -24,14 +25,19 @@ from kukuri_sidecar.terminal.streams import is_interactive, stdin_lines
 
 EXIT_UNDELIVERED = 1
 SHORT = 10
+# Key: the role that an invitation to a private topic gives. Value: the words printed before it.
+INVITATION_LABELS = {
+    "member": "whoever has this invitation can read and write: ",
+    "keeper": "a keeper with this invitation can store messages, but not read them: ",
+}
 
 
 class Chat:
     """Prints events above the line that is being typed, and tracks the delivery of our messages."""
 
-    def __init__(self, *, as_json: bool, has_history: bool) -> None:
+    def __init__(self, *, as_json: bool, kept_messages: int) -> None:
         self.backlog = Backlog()
-        self._has_history = has_history
+        self._has_history = kept_messages > 0
         self._as_json = as_json
         self.outbox = ChatOutbox(lambda text: self._print(lambda: warn(text)))
         self.editor = None
@@ -43,7 +49,7 @@ class Chat:
         # Ids of the messages already printed, so that rereading the chat history prints nothing twice. An id
         # must stay here as long as its message stays in the history; the factor 4 is a safety margin for
         # messages that arrive out of order.
-        self._shown_ids: deque[str] = deque(maxlen=4 * HISTORY["max_messages"])
+        self._shown_ids: deque[str] = deque(maxlen=4 * kept_messages)
         self._printing = threading.Lock()
         # This lock blocks history reads until a publish call has returned its message id. Otherwise we could
         # find our own message in the history and print it again.
@@ -80,6 +86,24 @@ class Chat:
         time_ms = message["author_time_ms"]
         time = f"{_local_time(time_ms)} " if self._has_history and time_ms is not None else ""
         self.say(f"{time}{name}  ", text, style="bold cyan")
+
+    def introduce(self, name: str, joined: Json, hint: str | None, invitations: dict[str, str]) -> None:
+        """Print which topic this is, and how others get into it."""
+        topic_id, access = joined["topic_id"], joined["access"]
+        with self._printing:
+            if self._as_json:
+                for role, text in invitations.items():
+                    line = {"topic_id": topic_id, "access": access, "role": role, "invitation": text}
+                    print_json({"type": "invitation", **line})
+                return
+            keys = "  type and press Enter; Ctrl-D ends" if self.editor else ""
+            self.say(name, f"  topic id {topic_id[:SHORT]}  {access}{keys}", style="bold")
+            if hint:
+                self.say(hint, style="dim")
+            for role, text in invitations.items():
+                self.say(
+                    INVITATION_LABELS[role] if access == "private" else "invitation: ", text, style="dim"
+                )
 
     def show_history(self, host: Host, topic_id: str) -> None:
         """Print the messages of the sidecar's history that are not on the screen yet."""
@@ -149,28 +173,26 @@ class Chat:
 
 def run(arguments: argparse.Namespace) -> int:
     """Publish each line of stdin and print incoming messages; return 1 if a line was not delivered."""
-    chat = Chat(as_json=arguments.json, has_history=arguments.history)
+    topic = choose_topic(arguments)
+    chat = Chat(as_json=arguments.json, kept_messages=topic.kept_messages)
     with Host(own_options(arguments), chat.on_event) as host, ExitStack() as stack:
         host.call("events.subscribe", types=["topic.*"])
         initialize(host, options_of(arguments))
-        # The `chat` of release 0.1.0 does not sign.
-        options = {
-            "mode": "signed",
-            "allow_unsigned": True,
-            "history": HISTORY if arguments.history else None,
-        }
-        topic_id = host.call("topic.join", topic=arguments.topic, bootstrap=arguments.peer, **options)[
-            "topic_id"
-        ]
+        joined = host.call("topic.join", bootstrap=arguments.peer, **topic.params)
+        topic_id = joined["topic_id"]
         ticket = host.call("node.ticket")["ticket"]
+        # A new key exists nowhere but in its invitation, so that is always printed.
+        wanted = ("member" if arguments.private else None, arguments.invite)
+        invitations = {
+            role: host.call("topic.invite", topic_id=topic_id, role=role)["invitation"]
+            for role in wanted
+            if role
+        }
         with suppress(KeyboardInterrupt):
             with chat.reading() as lines:
-                if not arguments.json:
-                    hint = "  type and press Enter; Ctrl-D ends" if chat.editor else ""
-                    chat.say(arguments.topic, f"  topic id {topic_id[:SHORT]}{hint}", style="bold")
-                    if ticket:
-                        chat.say(f"a friend can join with --peer {ticket}", style="dim")
-                if arguments.history:
+                hint = None if "member" in invitations else _how_to_join(topic.params, ticket)
+                chat.introduce(arguments.topic or joined["name"] or "(no name)", joined, hint, invitations)
+                if topic.kept_messages:
                     stack.enter_context(chat.backlog.following(lambda: chat.show_history(host, topic_id)))
                 try:
                     chat.send_lines(host, topic_id, arguments.name, lines)
@@ -179,6 +201,14 @@ def run(arguments: argparse.Namespace) -> int:
             chat.outbox.wait()
         chat.outbox.close()
     return EXIT_UNDELIVERED if chat.outbox.has_loss else 0
+
+
+def _how_to_join(params: Json, ticket: str | None) -> str | None:
+    """Return what a friend needs, which in a private topic is more than our ticket."""
+    if "invitation" in params:
+        return "a friend needs an invitation, which --invite member prints"
+    friend = "a friend who has the name and the password" if "password" in params else "a friend"
+    return f"{friend} can join with --peer {ticket}" if ticket else None
 
 
 def _local_time(time_ms: int) -> str:

@@ -62,6 +62,8 @@ def _walk(parser: argparse.ArgumentParser, path: str) -> Iterator[tuple[str, Wor
         if isinstance(action, argparse._SubParsersAction):
             words |= {choice.dest: choice.help or "" for choice in action._choices_actions}
             nested += action.choices.items()
+        elif action.help == argparse.SUPPRESS:
+            continue
         elif action.option_strings:
             words[action.option_strings[-1]] = (action.help or "").partition(";")[0]
         elif action.choices:

@@ -21,7 +21,7 @@ EXIT_INTERRUPTED = 130  # 128 + SIGINT, the shell convention for Ctrl-C
 
 def explained(command: Callable[[argparse.Namespace], int], arguments: argparse.Namespace) -> int:
     """Run the command and return its exit code; expected exceptions are converted to exit codes too."""
-    prefix = f"kukuri-sidecar {arguments.command}"
+    prefix = f"kukuri-sidecar {arguments.command}" + (f" {arguments.mode}" if "mode" in arguments else "")
     try:
         read_text_arguments(arguments)
         if arguments.command != "completion":

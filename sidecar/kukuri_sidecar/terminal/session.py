@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 from pathlib import Path
 
 from kukuri_sidecar import __version__
@@ -11,7 +12,11 @@ from kukuri_sidecar.node.storage.location import why_no_profile
 from kukuri_sidecar.terminal.decoding import UNDECODED, UnusableInput, decode_text
 from kukuri_sidecar.terminal.host import Host, Json
 from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.wire.pasted import clean_id
 from kukuri_sidecar.wire.topic_names import tidy_name
+
+# Also matches an invitation that lost its end or its prefix ("tqa" begins its body), but no likely name.
+_INVITATION = re.compile("kukuritopic(?:tqa|[a-z2-7]{64})|tqa[a-z2-7]{100}")
 
 
 def read_text_arguments(arguments: argparse.Namespace) -> None:
@@ -22,13 +27,28 @@ def read_text_arguments(arguments: argparse.Namespace) -> None:
         arguments.id = decode_text(arguments.id, "the id")
     if "peer" in arguments:
         arguments.peer = [decode_text(peer, "--peer") for peer in arguments.peer]
+        if any(map(_is_invitation, arguments.peer)):
+            raise UnusableInput("--peer takes no invitation; give it to `chat` in place of the topic's name")
     if arguments.command == "chat":
-        arguments.topic = _topic_name(arguments.topic, is_exact=arguments.exact)
+        arguments.pasted_invitation = None
+        if arguments.topic is not None and _is_invitation(arguments.topic):
+            arguments.pasted_invitation, arguments.topic = arguments.topic, None
+        elif arguments.topic is not None:
+            arguments.topic = _topic_name(arguments.topic, is_exact=arguments.exact)
     elif "topic" in arguments:
         arguments.topic = [_topic_name(name, is_exact=arguments.exact) for name in arguments.topic]
 
 
+def _is_invitation(text: str) -> bool:
+    return bool(_INVITATION.search(clean_id(text).lower()))
+
+
 def _topic_name(typed: str, *, is_exact: bool) -> str:
+    if _is_invitation(typed):
+        raise UnusableInput(
+            "--topic takes the name of a public topic; an invitation is for `chat`, "
+            "or for the file of `serve keeper --invitations`"
+        )
     typed = decode_text(typed, "the topic name")
     name, changes = (typed, []) if is_exact else tidy_name(typed)
     if not name:
@@ -43,16 +63,21 @@ def options_of(arguments: argparse.Namespace) -> Json:
     options: Json = {"config": {"bootstrap_peers": arguments.peer} if arguments.peer else {}}
     if arguments.data_dir is None:
         return {"ephemeral": True, **options}
-    if not arguments.data_dir:
+    return {"data_dir": profile_path(arguments.data_dir), **options}
+
+
+def profile_path(data_dir: str) -> str:
+    """Return the absolute path of ``--data-dir``. Raises UnusableInput if it cannot be a profile."""
+    if not data_dir:
         raise UnusableInput("--data-dir is empty; name a folder")
-    path = str(Path(arguments.data_dir).resolve())
+    path = str(Path(data_dir).resolve())
     # Reject a path that is not valid UTF-8. JSON cannot carry it, and re-encoding it would name a different
     # folder.
     if UNDECODED.search(path):
         raise UnusableInput(f"--data-dir: the path {os.fsencode(path)!r} is not UTF-8; rename the folder")
     if reason := why_no_profile(Path(path)):
         raise UnusableInput(f"--data-dir: {reason}")
-    return {"data_dir": path, **options}
+    return path
 
 
 def initialize(host: Host, options: Json) -> Json:

@@ -1,0 +1,96 @@
+"""Turns the arguments of ``chat`` into the params of ``topic.join``: a name, a key, or an invitation."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import secrets
+import warnings
+from dataclasses import dataclass, field
+
+from kukuri_sidecar.errors import DecodeError
+from kukuri_sidecar.terminal.backlog import HISTORY
+from kukuri_sidecar.terminal.decoding import UnusableInput, decode_text
+from kukuri_sidecar.terminal.host import Json
+from kukuri_sidecar.terminal.screen import warn
+from kukuri_sidecar.terminal.secret_files import read_invitation_lines, read_lines
+
+KEEPERS_INVITATION = (
+    "this is a keeper's invitation, which can neither read nor write: ask for a member's one, "
+    "or give this one to `kukuri-sidecar serve keeper`"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ChatTopic:
+    """How to join. ``kept_messages`` is the size of the history, or 0 if there is none."""
+
+    params: Json = field(repr=False)
+    kept_messages: int
+
+
+def choose_topic(arguments: argparse.Namespace) -> ChatTopic:
+    """Read the secret, if any, from its file or the terminal. Raises UnusableInput."""
+    # Without a history of its own, a member would fetch nothing from the keeper that it invites.
+    history = HISTORY if arguments.history or arguments.invite == "keeper" else None
+    has_lock = arguments.private or arguments.ask_password or arguments.password_file is not None
+    if arguments.pasted_invitation:
+        if has_lock or arguments.invitation_file is not None:
+            raise UnusableInput("TOPIC is an invitation, which needs no key, password or other invitation")
+        return _invited(arguments.pasted_invitation, "the invitation", history)
+    if arguments.invitation_file is not None:
+        lines = read_invitation_lines(arguments.invitation_file, "--invitation-file")
+        return _invited("".join(lines.values()), "--invitation-file", history)
+    if arguments.topic is None:
+        raise UnusableInput("give TOPIC, which is a name or an invitation, or --invitation-file")
+    params: Json = {"topic": arguments.topic, "mode": "signed", "history": history}
+    if arguments.private:
+        params["key_hex"] = secrets.token_hex(32)
+    elif has_lock:
+        params["password"] = _password(arguments.password_file)
+    else:
+        params["allow_unsigned"] = True  # The `chat` of release 0.1.0 does not sign.
+    return ChatTopic(params, history["max_messages"] if history else 0)
+
+
+def _invited(pasted: str, label: str, history: dict[str, int] | None) -> ChatTopic:
+    # Imported late, because it loads libsodium and much of the node.
+    from kukuri_sidecar.node.topics.invitation import decode_invitation, encode_invitation
+
+    try:
+        invitation = decode_invitation(pasted)
+    except DecodeError as exc:
+        raise UnusableInput(f"{label}: {exc.reason}") from None
+    if invitation.access == "keeper":
+        raise UnusableInput(KEEPERS_INVITATION)
+    params = {"invitation": encode_invitation(invitation)}
+    if invitation.history:
+        _, max_messages, _ = invitation.history
+        return ChatTopic(params, max_messages)
+    return ChatTopic({**params, "history": history}, history["max_messages"] if history else 0)
+
+
+def _password(path: str | None) -> str:
+    lines = [_ask()] if path is None else read_lines(path, "--password-file")
+    lines = [line for line in lines if line.strip()]
+    if not lines:
+        raise UnusableInput("the password is blank")
+    if len(lines) > 1:
+        raise UnusableInput("--password-file: the file has several lines; leave only the password in it")
+    password = decode_text(lines[0], "the password")
+    if password != password.strip():
+        warn("warning: the password begins or ends with a space, which is part of it")
+    return password
+
+
+def _ask() -> str:
+    try:
+        # Without a terminal, getpass would warn and then take the first chat line for the password.
+        with warnings.catch_warnings(action="error", category=getpass.GetPassWarning):
+            return getpass.getpass("password: ")
+    except getpass.GetPassWarning:
+        raise UnusableInput("--ask-password needs a terminal; use --password-file") from None
+    except UnicodeError:
+        raise UnusableInput("the terminal does not send UTF-8; use --password-file") from None
+    except EOFError:
+        return ""

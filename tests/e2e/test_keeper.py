@@ -1,0 +1,215 @@
+"""`serve keeper` as a real process: what it keeps, what it refuses, and the systemd unit of its page."""
+
+import json
+import os
+import re
+import secrets
+import shlex
+import shutil
+import subprocess
+from contextlib import asynccontextmanager
+from string import Template
+
+import anyio
+import pytest
+from anyio.streams.buffered import BufferedByteReceiveStream
+
+from e2e.hosts import until
+from e2e.test_private_topics import PLAINTEXT, history, holds, invite, join
+from kukuri_sidecar.node.topics.invitation import decode_invitation
+from kukuri_sidecar.proto.history.limits import LONGEST_HOURS, MAX_BYTES, MAX_MESSAGES
+from lab.net import lab, needs_lab
+from peers.serve import serving
+from peers.sidecar import DEADLINE_S, LOOPBACK, ROOT, command, node
+
+pytestmark = pytest.mark.anyio
+
+ENV = {**os.environ, "PYTHONPATH": str(ROOT / "sidecar")}
+UNIT = re.search(r"```ini\n(.*?)```", (ROOT / "docs/keeper.md").read_text("utf-8"), re.DOTALL)[1]
+PROGRAM = "/opt/kukuri-sidecar/kukuri-sidecar"
+
+
+@pytest.fixture
+def line(tmp_path):
+    """The command line of a keeper on loopback, without topics."""
+    (tmp_path / "config.json").write_text(json.dumps(LOOPBACK))
+    options = ["--data-dir", str(tmp_path / "keeper"), "--config", str(tmp_path / "config.json")]
+    return [*command(), "--log-level", "debug", "serve", "keeper", *options]
+
+
+@asynccontextmanager
+async def keeper(*line, stderr=None, stdin=subprocess.DEVNULL):
+    """Yield its line of JSON; then end it as systemd does or, if it has a pipe, by closing that."""
+    process = await anyio.open_process(line, stdin=stdin, stderr=stderr, env=ENV)
+    try:
+        with anyio.fail_after(DEADLINE_S):
+            first = await BufferedByteReceiveStream(process.stdout).receive_until(b"\n", 1 << 16)
+        yield json.loads(first)
+        if process.stdin:
+            await process.stdin.aclose()
+        else:
+            process.terminate()
+        with anyio.fail_after(DEADLINE_S):
+            assert await process.wait() == 0
+    finally:
+        with anyio.CancelScope(shield=True):
+            if process.returncode is None:
+                process.kill()
+            await process.aclose()
+
+
+async def refusal(*line, code=2):
+    ended = await anyio.run_process(line, stdin=subprocess.DEVNULL, env=ENV, check=False)
+    assert (ended.returncode, ended.stdout) == (code, b""), ended.stderr
+    said = [one for one in ended.stderr.decode().splitlines() if not one.startswith("{")]
+    assert len(said) == 1, said
+    assert said[0].startswith("kukuri-sidecar serve keeper: ")
+    return said[0]
+
+
+async def hand_over(host, topic, *payloads):
+    """Publish, and wait until the neighbour has confirmed each message."""
+    for payload in payloads:
+        sent = await host.publish(topic, payload, confirm=True)
+        await host.wait("topic.published", message_id=sent["message_id"], state="acked")
+
+
+async def fetched(host, topic, count):
+    await host.wait_messages(topic, count)
+    return (await history(host, topic))[::-1]
+
+
+async def test_a_restart_keeps_the_messages_that_the_keeper_cannot_read(line, tmp_path):
+    key, file, log = secrets.token_bytes(32), tmp_path / "invitations.txt", tmp_path / "log" / "stderr"
+    log.parent.mkdir()
+    line += ["--invitations", str(file), "--topic", " lobby"]
+    with log.open("wb") as stderr:
+        async with node() as a:
+            topic = await join(a, key_hex=key.hex(), history={})
+            lobby = await join(a, topic="lobby", mode="signed")
+            for_keeper = await invite(a, topic, "keeper")
+            file.write_bytes(f"# 家族\r\n\r\n {for_keeper} # again:\r\n{for_keeper}\r\n".encode("utf-16"))
+            async with keeper(*line, stderr=stderr) as first:
+                assert first["topic_ids"] == [topic, lobby]
+                for one in (topic, lobby):
+                    await a.wait("topic.neighbor_up", topic_id=one, endpoint_id=first["endpoint_id"])
+                await hand_over(a, lobby, b"for everybody")
+                await hand_over(a, topic, PLAINTEXT, b"just before SIGTERM")
+        async with keeper(*line, stderr=stderr) as second, node() as b:
+            assert second["endpoint_id"] == first["endpoint_id"]
+            options = {"mode": "signed", "history": {}, "bootstrap": [second["ticket"]]}
+            await join(b, key_hex=key.hex(), **options)
+            await join(b, topic="lobby", **options)
+            assert await fetched(b, topic, 2) == [PLAINTEXT, b"just before SIGTERM"]
+            assert await fetched(b, lobby, 1) == [b"for everybody"]
+    assert holds(tmp_path / "keeper", b"for everybody"), "the search finds what is not encrypted"
+    hidden = (PLAINTEXT, key, decode_invitation(for_keeper).topic, for_keeper.encode())
+    assert holds(tmp_path / "keeper", *hidden) == holds(log.parent, *hidden) == []
+
+
+@pytest.mark.parametrize(("options", "kept"), [((), 2), (("--max-messages", "3"), 3)])
+async def test_limits_come_from_the_invitation_unless_an_option_overrides_them(line, tmp_path, options, kept):
+    key, file, said = secrets.token_hex(32), tmp_path / "invitations.txt", [b"1", b"2", b"3", b"4"]
+    async with node() as a, node() as b:
+        topic = await join(a, key_hex=key, history={"max_messages": 2})
+        file.write_text(await invite(a, topic, "keeper"), "utf-8-sig")
+        async with keeper(*line, "--invitations", str(file), *options, stdin=subprocess.PIPE) as served:
+            await a.wait("topic.neighbor_up", topic_id=topic)
+            await hand_over(a, topic, *said)
+            await a.call("topic.leave", topic_id=topic)
+            await join(b, key_hex=key, history={}, bootstrap=[served["ticket"]])
+            assert await fetched(b, topic, kept) == said[-kept:]
+
+
+async def test_a_bad_line_is_named_by_its_number_and_not_quoted(line, tmp_path):
+    async with node() as a:
+        topic = await join(a, key_hex=secrets.token_hex(32))
+        member, good = await invite(a, topic), await invite(a, topic, "keeper")
+        unsigned = await invite(a, await join(a, topic="lobby", mode="auto"))
+    file = tmp_path / "invitations.txt"
+    for bad, advice in (
+        (member, "--invite keeper"),
+        (good[:-9] + "\udcff", "cut short"),
+        (unsigned, "mode auto cannot have history"),
+    ):
+        file.write_text(f"# ours\n{good}\n\n{bad}\n", errors="surrogateescape")
+        said = await refusal(*line, "--invitations", str(file))
+        assert "line 4: " in said
+        assert advice in said
+        assert bad[20:40] not in said
+    for option in ("--topic", "--invitations"):
+        assert member[20:40] not in await refusal(*line, option, member)
+    assert not (tmp_path / "keeper").exists()
+
+
+async def test_a_members_profile_is_refused(line, tmp_path):
+    async with node(data_dir=str(tmp_path / "keeper")) as a:
+        await join(a, key_hex=secrets.token_hex(32), remember=True)
+        await refusal(*line, "--topic", "lobby", code=3)
+    assert "holds a member's key" in await refusal(*line, "--topic", "lobby")
+
+
+async def test_bad_options_are_refused(line):
+    assert "no topic to keep" in await refusal(*line)
+    line += ["--topic", "lobby"]
+    assert "one IPv4" in await refusal(*line, "--bind", "127.0.0.1:0", "--bind", "127.0.0.2:0")
+    assert "bind_v4" in await refusal(*line, "--bind", "127.0.0.1:65536")
+    assert "--hours: expected a number >= 1" in await refusal(*line, "--hours", "0")
+    most = {"--hours": LONGEST_HOURS, "--max-messages": MAX_MESSAGES, "--max-bytes": MAX_BYTES}
+    for option, bound in most.items():
+        assert f"{option}: expected a number <= {bound}" in await refusal(*line, option, str(bound + 1))
+    line += [f"{option}={bound}" for option, bound in most.items()]
+    async with keeper(*line, "--bind", "127.0.0.1:0", stdin=subprocess.PIPE) as served:
+        assert [one.partition(":")[0] for one in served["addresses"]] == ["127.0.0.1"]
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+def test_systemd_accepts_the_unit(tmp_path):
+    unit = tmp_path / "kukuri-keeper.service"
+    unit.write_text(UNIT.replace(PROGRAM, command()[0]))
+    checked = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stderr
+    assert unit.name not in checked.stderr  # An unknown setting is only a warning.
+
+
+def command_of_the_unit(state, credentials):
+    program, *words = shlex.split(re.search(r"^ExecStart=(.*)", UNIT.replace("\\\n", " "), re.MULTILINE)[1])
+    assert program == PROGRAM
+    folders = {"STATE_DIRECTORY": state, "CREDENTIALS_DIRECTORY": credentials}
+    return [*command(), *(Template(word).substitute(folders) for word in words)]
+
+
+@pytest.mark.net
+@needs_lab
+async def test_a_writes_and_quits_and_b_reads_it_later_from_the_units_keeper(tmp_path):
+    """A and B are behind different routers, and B gets nothing but the invitation."""
+    state, credential = tmp_path / "state", re.search(r"^LoadCredential=(\w+):", UNIT, re.MULTILINE)[1]
+    state.mkdir(mode=0o700)
+    with lab(delay_s=0.01, network="11.201") as net:
+        relay, server, homes = net.host(), net.host(), [net.host(nat="home") for _ in "ab"]
+        config = {**LOOPBACK, "net": {}, "enable_dht": False, "relay": {"urls": [f"http://{relay.address}/"]}}
+        (state / "config.json").write_text(json.dumps(config))
+        async with (
+            serving("relay", "--bind", f"{relay.address}:80", prefix=relay.prefix),
+            node(prefix=homes[0].prefix, config=config) as a,
+        ):
+
+            async def has_relay():
+                return (await a.call("node.info"))["relay_url"]
+
+            await until(has_relay, "relay")
+            topic = await join(a, topic="family", key_hex=secrets.token_hex(32), history={})
+            (tmp_path / credential).write_text(await invite(a, topic, "keeper"))
+            async with keeper(*server.prefix, *command_of_the_unit(state, tmp_path)) as served:
+                assert f"{server.address}:4433" in served["addresses"]
+                await a.wait("topic.neighbor_up", topic_id=topic, endpoint_id=served["endpoint_id"])
+                for_b = await invite(a, topic)
+                await hand_over(a, topic, PLAINTEXT)
+                await a.process.stdin.aclose()
+                assert await a.process.wait() == 0
+                async with node(prefix=homes[1].prefix, config=config) as b:
+                    await join(b, invitation=for_b)
+                    assert await b.wait_messages(topic, 1) == [PLAINTEXT]
+                    message = await b.wait("topic.message", topic_id=topic)
+                    assert message["author"] == a.endpoint_id
+                    assert message["delivered_from"] == served["endpoint_id"]
