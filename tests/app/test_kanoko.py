@@ -3,10 +3,13 @@
 import os
 import signal
 import subprocess
+from base64 import b64encode
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import pytest
+from kukuri_client import Sidecar
 
 from app.kanoko import SIDECAR, goes, invoke, sidecar_of, window
 from app.webdriver import Window
@@ -41,7 +44,32 @@ def invitation_of(one: Window) -> str:
     one.click(".pages .invite")
     text = one.wait("invitation", lambda: one.text(".ticket"))
     one.click("dialog .close")
+    one.wait("closed dialog", lambda: not one.text(".ticket"))
     return str(text)
+
+
+def join_private(one: Window, name: str, password: str | None = None) -> None:
+    one.wait("page", lambda: one.text("h1"))
+    one.click(".open-private")
+    one.wait("form", lambda: one.text("#private form"))
+    one.type("#private-name", name)
+    if password:
+        one.click("#private [value=password]")
+        one.wait_for("Show the password", "#private")
+        one.type("#private-password", password)
+    one.click("#private .strong")
+    one.wait("closed form", lambda: not one.text("#private form"))
+    one.wait_for("Private", "header.topic .padlock")
+
+
+def leave(one: Window) -> None:
+    one.click("header.topic button")
+    one.click("header.topic button")  # confirm
+    one.wait_for("this is you")
+
+
+def topics_of(one: Window) -> list[dict[str, Any]]:
+    return list(invoke(one, "call", method="topic.list", params={})["topics"])
 
 
 def test_the_first_page_has_one_field(display: str, network: dict[str, str], tmp_path: Path) -> None:
@@ -82,7 +110,9 @@ def test_an_invitation_brings_a_friend_into_the_topic(
         ada.wait_for("こんにちは", ".messages")
 
         # Each refusal clears the notice, so every form has to produce its own.
-        ticket = invitation.partition("=")[2]
+        assert invitation.startswith("kukuritopic")
+        ticket = invoke(ada, "call", method="node.ticket", params={})["ticket"]
+        invitation = f"kanoko:{topic.encode().hex()}--peer={ticket}"  # as earlier versions wrote it
         for name, form in PEER_FORMS.items():
             whole = ticket if "peer" in form("") else invitation
             paste(ben, form(whole))
@@ -92,6 +122,88 @@ def test_an_invitation_brings_a_friend_into_the_topic(
         assert ben.text(".topics").strip() == topic
         paste(ada, invitation)
         ada.wait_for("your own invitation", ".refusal")
+
+
+def test_a_private_topic_opens_by_invitation_and_stays_private(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    name, env = "<b>staff</b>", network | {"KUKURI_SIDECAR_ENABLE_DHT": "false"}
+    with window(display, tmp_path, env) as ada, Sidecar([str(SIDECAR)], env=os.environ | env) as ben:
+        ben.call("initialize", api_version=1, client={"name": "ben"}, ephemeral=True)
+        join_private(ada, name)
+        say(ada, "Under the mat.")
+        ada.click(".pages .invite")
+        ada.wait_for("keeper", "#invitation .keeper")
+        assert "Secret" in ada.text("#invitation .padlock")
+        ada.run("navigator.clipboard.writeText = async (text) => { window.copied = text }")
+        ada.click("#invitation .keeper")
+        kept = ben.call("topic.join", invitation=ada.wait("copy", lambda: ada.run("return window.copied")))
+        assert kept["access"] == "keeper"
+        ada.click("#invitation .close")
+        topic_id = kept["topic_id"]
+        ben.call("topic.leave", topic_id=topic_id)
+        assert ben.call("topic.join", invitation=invitation_of(ada))["access"] == "private"
+        ada.wait("history at Ben's", lambda: ben.call("topic.history", topic_id=topic_id)["messages"])
+
+        # Ada leaves, and comes back by Ben's invitations.
+        invitation = ben.call("topic.invite", topic_id=topic_id)["invitation"]
+        leave(ada)
+        paste(ada, invitation[:40])
+        ada.wait_for("Copy all of it", ".refusal")
+        assert topics_of(ada) == []
+        paste(ada, ben.call("topic.invite", topic_id=topic_id, role="keeper")["invitation"])
+        ada.wait_for("Keeper", "header.topic .padlock")
+        assert not ada.text(".composer")
+        leave(ada)
+        paste(ada, name)
+        ada.wait_for("Public", "header.topic")
+        public = ben.call("topic.join", invitation=invitation_of(ada))
+        assert (public["access"], public["name"]) == ("public", name)
+        paste(ada, PEER_FORMS["several"](invitation))
+        ada.wait_for("Private", "header.topic .padlock")
+        ben.call(
+            "topic.publish",
+            topic_id=topic_id,
+            payload_b64=b64encode(b"Behind the shed.").decode(),
+            if_isolated="queue",
+        )
+        ada.wait_for("Behind the shed.", ".messages")
+        assert ada.text("header.topic h1") == name
+        assert ada.text(".topics").count("Private") == 1
+
+        saved = tmp_path / "dev.kukuri.kanoko/kukuri/topics.json"  # saved within 5 s
+        private = saved.with_name("private-topics.json")
+        ada.wait(
+            "topics on disk",
+            lambda: all(one.exists() and name in one.read_text() for one in (saved, private)),
+        )
+        first = sidecar_of(ada)
+        os.kill(first, signal.SIGKILL)
+        ada.wait("successor", lambda: sidecar_of(ada) != first)
+        ada.reload()
+        ada.wait_for("Behind the shed.", ".messages")
+        ada.wait_for("Private", "header.topic .padlock")
+        assert sorted(topic["access"] for topic in topics_of(ada)) == ["private", "public"]
+        stored = ada.run("return JSON.stringify(localStorage) + location.href").lower()
+        assert "unread" in stored
+        assert not any(secret in stored for secret in ("under the mat", "behind the shed", "kukuritopic"))
+
+
+def test_a_name_and_a_password_determine_a_private_topic(
+    display: str, network: dict[str, str], tmp_path: Path
+) -> None:
+    with window(display, tmp_path, network) as one:
+        join_private(one, "staff", "correct horse")
+        same = invoke(
+            one, "call", method="topic.join", params={"topic": "staff", "password": "correct horse"}
+        )
+        assert not same["created"]
+        join_private(one, "staff", "correct house")
+        assert [topic["access"] for topic in topics_of(one)] == ["private", "private"]
+        one.wait_for(f"staff · {same['topic_id'][:4]}", ".topics")
+        one.reload()
+        one.wait_for("Private", "header.topic .padlock")
+        assert "correct" not in one.run("return JSON.stringify(localStorage) + location.href")
 
 
 def test_two_windows_meet_by_a_topics_name_and_talk(

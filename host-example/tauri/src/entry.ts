@@ -1,28 +1,22 @@
-/** Writes invitations, and tells them from topic names in the join field. */
+/** Tells invitations from topic names in the join field. */
 import { tidyName } from "tauri-plugin-kukuri-api";
 
 /** The longest name that `topic.join` accepts, in UTF-8. */
 const NAME_BYTES = 256;
+/** The results of `topic.invite` begin with this. */
+const PREFIX = "kukuritopic";
 
 export type Entry =
   | { kind: "name"; name: string; changes: ("trimmed" | "normalised")[] }
   | { kind: "invitation"; peer: string; topic: string | null }
+  | { kind: "topicInvitation"; invitation: string }
   | { kind: "empty" | "damaged" | "tooLong" };
 
-/**
- * The name is written in hex, so that it survives upper case and line wrapping. The sidecar drops everything up to
- * `--peer`, so an invitation also works wherever a ticket does.
- */
-export function writeInvitation(ticket: string, topic: string | null): string {
-  if (topic === null) return ticket;
-  const hex = Array.from(new TextEncoder().encode(topic), (byte) => byte.toString(16).padStart(2, "0")).join("");
-  return `kanoko:${hex}--peer=${ticket}`;
-}
-
-/** `peer` is the text as it was pasted: the sidecar cleans and validates it. */
+/** `peer` and `invitation` are the text as it was pasted: the sidecar cleans and validates it. */
 export function readEntry(text: string): Entry {
   const plain = text.normalize("NFKC").toLowerCase().replace(/\p{Default_Ignorable_Code_Point}/gu, "");
-  const compact = plain.replace(/\p{White_Space}/gu, "");
+  const compact = plain.replace(/[\p{White_Space}\p{Cc}]/gu, "");
+  if (isTopicInvitation(plain, compact)) return { kind: "topicInvitation", invitation: text };
   // Phones replace two hyphens with a dash.
   const [head = "", tail] = compact.split(/(?:--|[–—])peer=?/);
   if (hasKey(plain, tail ?? head)) {
@@ -30,7 +24,22 @@ export function readEntry(text: string): Entry {
     const topic = hasTopic ? readTopic(head) : null;
     return hasTopic && topic === null ? { kind: "damaged" } : { kind: "invitation", peer: text, topic };
   }
-  return /kanoko:[0-9a-f]{6}|--peer=|joinwith--peer/.test(compact) ? { kind: "damaged" } : readName(text);
+  const isDamaged = /kanoko:[0-9a-f]{6}|--peer=|joinwith--peer/.test(compact) || isBase32(compact);
+  return isDamaged ? { kind: "damaged" } : readName(text);
+}
+
+/** True for a result of `topic.invite`, even a truncated one, whose key must not become a public topic's name. */
+function isTopicInvitation(plain: string, compact: string): boolean {
+  if (/[0-9a-z]{52}@/.test(compact)) return false; // The host of `<id>@host:port` may have any name.
+  // "kukuri topics" is a name, but a line may also wrap there; an invitation goes on with "tq".
+  if (/kukuri\s+t/.test(plain) && !compact.includes(`${PREFIX}tq`) && !plain.includes(PREFIX)) return false;
+  const bare = compact.replace(/^[\p{P}\p{S}]+|[\p{P}\p{S}]+$/gu, "");
+  return compact.includes(PREFIX) || (bare.length > "kukuri".length && PREFIX.startsWith(bare));
+}
+
+/** True for a wrapped invitation that lost its beginning: unlike a sentence, it has digits all over. */
+function isBase32(compact: string): boolean {
+  return (compact.match(/[a-z2-7]{52,}/g) ?? []).some((run) => run.split(/\d+/).length > 5);
 }
 
 /** True if the text holds a ticket or an endpoint id, even a truncated one. `compact` has no white space. */
@@ -40,7 +49,7 @@ function hasKey(plain: string, compact: string): boolean {
   return /\d/.test(/endpointa[a-d][a-z2-7]{32,}|\b[a-z2-7]{51}[aq]\b/.exec(compact)?.[0] ?? "");
 }
 
-/** The name is not tidied, because the guest must hash the same bytes as the inviter. */
+/** Reads `kanoko:<name in hex>`. The name is not tidied, because the guest must hash the same bytes as the inviter. */
 function readTopic(head: string): string | null {
   const hex = /kanoko:((?:[0-9a-f]{2})+)$/.exec(head)?.[1];
   try {

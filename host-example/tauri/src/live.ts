@@ -1,5 +1,6 @@
 /** Keeps the world up to date: hears events, and asks for what events do not tell. */
-import { call, KukuriError, start, states, subscribe, type MetricsGetResult, type TopicHistoryResult } from "tauri-plugin-kukuri-api";
+import { call, KukuriError, start, states, subscribe } from "tauri-plugin-kukuri-api";
+import type { MetricsGetResult, TopicHistoryResult, TopicInfo, TopicJoinResult } from "tauri-plugin-kukuri-api";
 
 import { EVERY_MS, keep, sample, WINDOW_MS } from "./figures.ts";
 import { encode, hear, HISTORY, recall, remember, type World } from "./world.ts";
@@ -9,6 +10,14 @@ const TYPES = ["topic.*", "peer.state", "node.changed", "health.changed"];
 const LOOK_MS = 120;
 /** The largest `limit` that `topic.history` accepts. */
 const PAGE_MESSAGES = 64;
+const KEY_BYTES = 32;
+
+/** The ways to name a topic. An id is none of them, because a private topic's id alone joins a public topic. */
+type Which =
+  | { topic: string; bootstrap?: string[] }
+  | { topic: string; password: string }
+  | { topic: string; key_hex: string }
+  | { invitation: string };
 
 export class Live {
   #look: ReturnType<typeof setTimeout> | undefined;
@@ -55,13 +64,14 @@ export class Live {
   /** Messages that the sidecar kept from earlier runs cause no events, so they have to be read. */
   async #recallTopics() {
     const { topics } = await call("topic.list");
-    const signed = topics.filter(({ mode, state }) => mode === "signed" && state !== "paused");
-    await Promise.all(signed.map(({ topic_id }) => this.#recall(topic_id)));
+    const readable = topics.filter(({ mode, state, access }) => mode === "signed" && state !== "paused" && access !== "keeper");
+    await Promise.all(readable.map((topic) => this.#recall(topic)));
   }
 
-  async #recall(topic_id: string) {
-    // Joining again switches history on for a topic that was remembered without it.
-    await call("topic.join", { topic_id, mode: "signed", history: HISTORY });
+  async #recall({ topic_id, access }: TopicInfo) {
+    // Joining again switches history on for a topic that was remembered without it. A private topic has it from
+    // the start, and its id would join a public topic if the sidecar has lost the key meanwhile.
+    if (access === "public") await call("topic.join", { topic_id, mode: "signed", history: HISTORY });
     let before: TopicHistoryResult["before"] = null;
     do {
       const page: TopicHistoryResult = await call("topic.history", { topic_id, before, limit: PAGE_MESSAGES });
@@ -118,11 +128,17 @@ export class Live {
     }
   }
 
-  /** Returns the topic's id. `bootstrap` lists peers that are known to be in the topic. */
-  async join(topic: string, bootstrap: string[] = []): Promise<string> {
-    const { topic_id } = await call("topic.join", { topic, bootstrap, mode: "signed", remember: true, history: HISTORY });
+  /** `bootstrap` lists peers that are known to be in the topic. Only the sidecar keeps a private topic's key. */
+  async join(which: Which): Promise<TopicJoinResult> {
+    const joined = await call("topic.join", { ...which, mode: "signed", remember: true, history: HISTORY });
     await this.look();
-    return topic_id;
+    return joined;
+  }
+
+  /** Makes a private topic that only an invitation leads into. */
+  create(topic: string): Promise<TopicJoinResult> {
+    const key = crypto.getRandomValues(new Uint8Array(KEY_BYTES));
+    return this.join({ topic, key_hex: Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("") });
   }
 
   async leave(topic_id: string) {
@@ -171,8 +187,12 @@ export class Live {
     }
   }
 
-  async invitation(): Promise<string | null> {
+  async ticket(): Promise<string | null> {
     return (await call("node.ticket")).ticket;
+  }
+
+  async invitation(topic_id: string, role: "member" | "keeper"): Promise<string> {
+    return (await call("topic.invite", { topic_id, role })).invitation;
   }
 
   startAgain = () => void start();

@@ -25,7 +25,8 @@ shell.draw = () => {
 };
 shell.live = new Live(world, shell.draw, () => (document.hidden ? null : shell.openTopic));
 
-const keep = () => localStorage.setItem("world", save(world));
+// Before the first look no topic is known to be public, and saving would drop what was restored.
+const keep = () => world.info && localStorage.setItem("world", save(world));
 addEventListener("pagehide", keep);
 setInterval(keep, 5000);
 addEventListener("hashchange", shell.followAddress);

@@ -188,9 +188,20 @@ export function claimedNames(world: World): Map<string, string> {
   return names;
 }
 
+/** A topic's name, with the start of its id if it has none, or if another topic would look the same. */
+export function titleOf({ topics }: World, { topic_id, name, access }: TopicInfo): string {
+  if (name === null) return topic_id.slice(0, 12);
+  const hasTwin = topics.some((other) => other.topic_id !== topic_id && other.name === name && other.access === access);
+  return hasTwin ? `${name} · ${topic_id.slice(0, 4)}` : name;
+}
+
 const SAVED = ["messages", "unread", "position"] as const;
 
-export const save = (world: World) => JSON.stringify(Object.fromEntries(SAVED.map((field) => [field, world[field]])));
+/** Only messages of topics that are known to be public are saved: the sidecar keeps the others encrypted. */
+export function save({ topics, messages, unread, position }: World): string {
+  const ids = topics.filter(({ access }) => access === "public").map(({ topic_id }) => topic_id);
+  return JSON.stringify({ messages: Object.fromEntries(ids.map((id) => [id, messages[id]])), unread, position });
+}
 
 export function restore(world: World, saved: string | null) {
   try {

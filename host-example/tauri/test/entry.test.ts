@@ -1,11 +1,18 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { readEntry, writeInvitation } from "../src/entry.ts";
+import { readEntry } from "../src/entry.ts";
 
 const ID = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";
 const BASE32_ID = "aoqqpp7tzyil4hlq3umoos6atft6jvrqtosq2xy53sdgiesvgg4a";
 const TICKET = "endpointaab2cb576phbbpq5odorrz2lycmwpzgwgcn2kdk7dxoimzaskuy3qaqaczuhi5dqhixs6mjsg4xdalrqfyytumztgqyc6aiap4aaaaorei";
+
+const INVITATIONS = readFileSync("../../tests/vectors/private.json", "utf8").match(/kukuritopic[a-z2-7]+/g) ?? [];
+
+/** What earlier versions of Kanoko gave out. */
+const writeInvitation = (ticket: string, topic: string | null) =>
+  topic === null ? ticket : `kanoko:${Buffer.from(topic).toString("hex")}--peer=${ticket}`;
 
 const FORMS: Record<string, (text: string) => string> = {
   unchanged: (text) => text,
@@ -20,12 +27,25 @@ const FORMS: Record<string, (text: string) => string> = {
 
 for (const [form, paste] of Object.entries(FORMS)) {
   test(`a pasted invitation is recognised and keeps its exact topic: ${form}`, () => {
-    for (const peer of [TICKET, ID, BASE32_ID, `${ID}@[::1]:4433`, `a friend can join with --peer ${TICKET}`].map(paste)) {
+    for (const peer of [TICKET, ID, BASE32_ID, `${ID}@[::1]:4433`, `${ID}@kukuritopic.test:1`, `a friend can join with --peer ${TICKET}`].map(paste)) {
       assert.deepEqual(readEntry(peer), { kind: "invitation", peer, topic: null });
     }
     for (const topic of [null, "a", "Night Trains", "朝ラン\u301c東京 👋", "\ufeffcafe\u0301 ", "100% --peer", "x".repeat(256)]) {
       const peer = paste(writeInvitation(TICKET, topic));
       assert.deepEqual(readEntry(peer), { kind: "invitation", peer, topic });
+    }
+  });
+
+  test(`an invitation of topic.invite is never a name, wherever it is cut: ${form}`, () => {
+    assert.ok(INVITATIONS.length > 0);
+    for (const whole of INVITATIONS) {
+      for (let end = "kukurit".length; end <= whole.length; end++) {
+        const invitation = paste(whole.slice(0, end));
+        assert.deepEqual(readEntry(invitation), { kind: "topicInvitation", invitation });
+      }
+      assert.equal(readEntry(paste(`Come in: ${whole}`)).kind, "topicInvitation");
+      // The key begins at character 29.
+      for (let start = 1; start < 30; start++) assert.notEqual(readEntry(paste(whole.slice(start))).kind, "name");
     }
   });
 }
@@ -41,7 +61,7 @@ test("a damaged invitation does not become a topic", () => {
 
 test("names that resemble invitations stay names", () => {
   const long = "endpoint administration for people who would rather be on a night train";
-  for (const name of [long, "endpoint access 2027", "Kanoko: cafe", "p2p\u2014peer to peer", "aki@home:80", "「Ｔｏｋｙｏ」。"]) {
+  for (const name of [long, "kukuri", "Kukuri topics", "endpoint access 2027", "Kanoko: cafe", "p2p\u2014peer to peer", "aki@home:80", "「Ｔｏｋｙｏ」。"]) {
     assert.deepEqual(readEntry(name), { kind: "name", name, changes: [] });
   }
 });

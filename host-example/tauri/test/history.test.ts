@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import type { AnyEvent, Position } from "tauri-plugin-kukuri-api";
+import type { AnyEvent, Position, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { emptyWorld, encode, hear, KEPT_MESSAGES, recall, remember, restore, save, type World } from "../src/world.ts";
 
@@ -47,6 +47,7 @@ for (const [what, said] of Object.entries({
 test("after a restart the sidecar's history fills the gaps, and nothing stands twice", () => {
   const said = [kept("ada", 1, 10), kept("me", 1, 20), kept("ada", 2, 30)];
   const before = emptyWorld();
+  before.topics = [{ topic_id: TOPIC, access: "public" } as TopicInfo];
   arrive(before, said[0]!);
   remember(before, TOPIC, { id: said[1]!.message_id, author: "me", name: null, text: "hi", ts_ms: 21, fate: "sent" });
   const world = emptyWorld();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { AnyEvent, Position } from "tauri-plugin-kukuri-api";
+import type { AnyEvent, Position, TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { decode, emptyWorld, encode, hear, KEPT_MESSAGES, remember, restore, save } from "../src/world.ts";
 
@@ -40,7 +40,7 @@ test("what is told again after a reload is no news", () => {
   assert.equal(world.unread[TOPIC], 1, "nobody has to be told of what they read");
 
   const again = emptyWorld();
-  restore(again, save(world));
+  restore(again, save({ ...world, topics: [{ topic_id: TOPIC, access: "public" } as TopicInfo] }));
   assert.deepEqual(again.position, { run: 3, seq: 7 });
   hear(again, message("2"), null);
   assert.equal(again.messages[TOPIC]?.length, 2);

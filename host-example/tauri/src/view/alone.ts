@@ -22,7 +22,7 @@ export function alone(shell: Shell, topic: TopicInfo) {
   return html`
     <section class="alone">
       <h2>${words.alone.title}</h2>
-      <p>${words.alone.text}</p>
+      <p>${topic.access === "private" ? words.alone.textPrivate : words.alone.text}</p>
       <ol>
         ${list.map(
           ([done, what, how], index) => html`<li data-is=${done ? "done" : index === now ? "now" : "later"}>

@@ -2,11 +2,14 @@ import { html, nothing } from "lit-html";
 
 import { type Shell } from "../shell.ts";
 import { status } from "../status.ts";
+import { titleOf } from "../world.ts";
 import { around } from "./around.ts";
 import { dot } from "./dot.ts";
 import { invitation, openInvitation } from "./invite.ts";
 import { joinForm } from "./join.ts";
+import { lock } from "./lock.ts";
 import { network } from "./network.ts";
+import { privateTopic } from "./private.ts";
 import { settings } from "./settings.ts";
 import { talk } from "./talk.ts";
 import { welcome } from "./welcome.ts";
@@ -26,7 +29,7 @@ export function app(shell: Shell) {
             : welcome(shell)}
       <p class="notice" role="status" ?data-shown=${shell.notice !== ""}>${shell.notice}</p>
     </main>
-    ${page.at === "topic" ? around(shell, page.id) : nothing} ${invitation(shell)}
+    ${page.at === "topic" ? around(shell, page.id) : nothing} ${invitation(shell)} ${privateTopic(shell)}
   `;
 }
 
@@ -44,7 +47,8 @@ function side(shell: Shell) {
           const unread = world.unread[topic.topic_id] ?? 0;
           return html`<li>
             <a href="#topic/${topic.topic_id}" aria-current=${shell.openTopic === topic.topic_id ? "page" : nothing}>
-              <span class="name">${topic.name ?? topic.topic_id.slice(0, 12)}</span>
+              <span class="name">${titleOf(world, topic)}</span>
+              ${topic.access === "public" ? nothing : lock(words.access[topic.access][0])}
               ${unread ? html`<span class="unread" aria-label=${words.nav.unread(unread)}>${unread}</span>` : nothing}
               <span class="knots" role="img" aria-label=${words.topic.here(topic.neighbors.length)}>
                 ${topic.neighbors.map(() => html`<i></i>`)}

@@ -1,44 +1,71 @@
-import { html } from "lit-html";
-import { encode } from "uqr";
+import { html, nothing } from "lit-html";
+import { guard } from "lit-html/directives/guard.js";
+import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
-import { writeInvitation } from "../entry.ts";
+import { qr } from "../qr.ts";
 import type { Shell } from "../shell.ts";
+import { titleOf } from "../world.ts";
+import { lock } from "./lock.ts";
 
-let ticket: string | null = null;
+/** What the open dialog shows. It holds its own topic, so that a secret never stands under another heading. */
+let shown: { topic?: TopicInfo; text?: string | null; forKeeper?: string } = {};
 
 const dialog = () => document.querySelector("#invitation") as HTMLDialogElement;
 
 export async function openInvitation(shell: Shell) {
+  const { live, world } = shell;
+  const topic = world.topics.find(({ topic_id }) => topic_id === shell.openTopic);
+  const own: typeof shown = (shown = { topic });
+  shell.draw();
   dialog().showModal();
-  ticket = await shell.live.invitation().catch(() => null);
+  try {
+    if (!topic) own.text = await live.ticket();
+    else own.text = await live.invitation(topic.topic_id, topic.access === "keeper" ? "keeper" : "member");
+    // WebKit allows copying only right after a click, so this cannot wait for its button.
+    if (topic?.access === "private") own.forKeeper = await live.invitation(topic.topic_id, "keeper");
+  } catch {
+    own.text ??= null;
+  }
   shell.draw();
 }
 
-/** Our invitation, to scan or to paste. It includes the open topic, if there is one. */
+/** The invitation to the open topic, or else our ticket, to scan or to paste. */
 export function invitation(shell: Shell) {
   const { words } = shell;
-  const topic = shell.world.topics.find(({ topic_id }) => topic_id === shell.openTopic)?.name ?? null;
-  const text = ticket && writeInvitation(ticket, topic);
+  const { topic, text, forKeeper } = shown;
+  const forget = () => {
+    if (!dialog().open) shown = {};
+    shell.draw();
+  };
   return html`
-    <dialog id="invitation" aria-labelledby="invitation-title">
-      <h2 id="invitation-title">${topic === null ? words.invite.title : words.invite.titleTo(topic)}</h2>
-      <p>${topic === null ? words.invite.text : words.invite.textTo}</p>
+    <dialog id="invitation" aria-labelledby="invitation-title" @close=${forget}>
+      <h2 id="invitation-title">${topic ? words.invite.titleTo(titleOf(shell.world, topic)) : words.invite.title}</h2>
+      ${!topic || topic.access === "public"
+        ? html`<p>${topic ? words.invite.textTo : words.invite.text}</p>`
+        : html`<p class="secret">
+            ${lock(words.invite.secret)} ${topic.access === "keeper" ? words.invite.keeperText : words.invite.secretText}
+          </p>`}
       ${text
         ? html`
-            ${code(text, words.invite.ticket)}
+            ${guard([text, words], () => code(shell, text))}
             <p class="ticket"><code>${text}</code></p>
             <button class="strong" @click=${() => copy(shell, text)}>${words.around.copy}</button>
           `
-        : html`<p class="still">${words.invite.none}</p>`}
+        : html`<p class="still">${text === null ? words.invite.none : "…"}</p>`}
+      ${forKeeper
+        ? html`<button class="keeper" @click=${() => copy(shell, forKeeper)}>${words.invite.keeper}</button>
+            <p class="hint">${words.invite.keeperText}</p>`
+        : nothing}
       <button class="quiet close" @click=${() => dialog().close()}>${words.invite.close}</button>
     </dialog>
   `;
 }
 
-function code(text: string, label: string) {
-  const { data, size } = encode(text, { ecc: "L", border: 3 });
-  const path = data.flatMap((row, y) => row.map((on, x) => (on ? `M${x} ${y}h1v1h-1z` : ""))).join("");
-  return html`<svg class="code" viewBox="0 0 ${size} ${size}" role="img" aria-label=${label} shape-rendering="crispEdges">
+function code({ words }: Shell, text: string) {
+  const drawn = qr(text);
+  if (!drawn) return html`<p class="hint">${words.invite.noCode}</p>`;
+  const { size, path } = drawn;
+  return html`<svg class="code" viewBox="0 0 ${size} ${size}" role="img" aria-label=${words.invite.ticket} shape-rendering="crispEdges">
     <path d=${path}></path>
   </svg>`;
 }

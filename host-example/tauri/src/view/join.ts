@@ -4,6 +4,7 @@ import { KukuriError } from "tauri-plugin-kukuri-api";
 import { readEntry } from "../entry.ts";
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
+import { openPrivate } from "./private.ts";
 
 /** The window's only field for topic names and invitations. `button` is the text of its button. */
 export function joinForm(shell: Shell, button: string) {
@@ -22,7 +23,8 @@ export function joinForm(shell: Shell, button: string) {
       <button class="strong" aria-label=${words.nav.join}>${button}</button>
     </div>
     <p class="refusal" role="alert">${shell.refusal}</p>
-  </form>`;
+  </form>
+  <button class="quiet open-private" @click=${() => openPrivate(shell)}>${words.private.open}</button>`;
 }
 
 /** Join a topic or follow an invitation. On failure, show the reason below the field and return false. */
@@ -32,10 +34,16 @@ export async function enter(shell: Shell, text: string): Promise<boolean> {
   refuse(shell, "");
   try {
     if (entry.kind === "name") {
-      shell.go({ at: "topic", id: await live.join(entry.name) });
+      shell.go({ at: "topic", id: (await live.join({ topic: entry.name })).topic_id });
       if (entry.changes.length) shell.say([words.join.as(entry.name), ...entry.changes.map((one) => words.join[one])].join(" "));
+    } else if (entry.kind === "topicInvitation") {
+      const { topic_id, name } = await live.join({ invitation: entry.invitation });
+      shell.go({ at: "topic", id: topic_id });
+      shell.say(words.join.as(name ?? topic_id.slice(0, 12)));
     } else if (entry.kind === "invitation") {
-      if (entry.topic !== null) shell.go({ at: "topic", id: await live.join(entry.topic, [entry.peer]) });
+      if (entry.topic !== null) {
+        shell.go({ at: "topic", id: (await live.join({ topic: entry.topic, bootstrap: [entry.peer] })).topic_id });
+      }
       shell.say(words.join.connecting);
       await live.connect(entry.peer);
       shell.say(words.join.connected);
@@ -51,6 +59,9 @@ export async function enter(shell: Shell, text: string): Promise<boolean> {
 
 function explain({ words }: Shell, error: unknown): string {
   if (!(error instanceof KukuriError)) return reasonOf(error);
+  if (error.kind === "invalid_params" && error.details.path === "invitation") {
+    return /version/.test(error.message) ? words.join.newer : words.join.damaged;
+  }
   if (error.kind === "invalid_peer") return error.details.reason === "own id" ? words.join.own : words.join.damaged;
   return error.kind === "dial_timeout" || error.kind === "no_addresses" ? words.join.unreachable : reasonOf(error);
 }

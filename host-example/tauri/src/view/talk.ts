@@ -1,12 +1,14 @@
 import { html, nothing } from "lit-html";
 import { ref } from "lit-html/directives/ref.js";
 import { repeat } from "lit-html/directives/repeat.js";
+import type { TopicInfo } from "tauri-plugin-kukuri-api";
 
 import { reasonOf } from "../live.ts";
 import type { Shell } from "../shell.ts";
-import { HISTORY, type Message } from "../world.ts";
+import { HISTORY, type Message, titleOf } from "../world.ts";
 import { alone } from "./alone.ts";
 import { dot } from "./dot.ts";
+import { lock } from "./lock.ts";
 
 /** Messages of one author within this time stand under one name. */
 const BREATH_MS = 4 * 60_000;
@@ -29,14 +31,15 @@ export function talk(shell: Shell, id: string) {
   return html`
     <header class="topic">
       <div>
-        <h1>${topic?.name ?? id.slice(0, 12)}</h1>
+        <h1>${topic ? titleOf(world, topic) : id.slice(0, 12)}</h1>
+        ${topic ? access(shell, topic) : nothing}
         <p>${neighbours ? words.topic.here(neighbours) : words.topic.searching}</p>
       </div>
       <button class="quiet" @click=${leave}>${shell.leaving ? words.topic.leaveSure : words.topic.leave}</button>
     </header>
     <div class="messages" role="log" aria-label=${topic?.name ?? id} tabindex="0" ${ref(stayAtTheEnd)}>
       ${neighbours === 0 && topic ? alone(shell, topic) : nothing}
-      ${messages.length === 0 && neighbours > 0 ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
+      ${messages.length === 0 && neighbours > 0 && topic?.access !== "keeper" ? html`<p class="still">${words.topic.quiet}</p>` : nothing}
       <p class="kept">${words.topic.kept(HISTORY.hours)}</p>
       <ol>
         ${repeat(
@@ -48,8 +51,13 @@ export function talk(shell: Shell, id: string) {
       ${world.gaps[id] ? html`<p class="still">${words.topic.gap}</p>` : nothing}
       ${unsigned ? html`<p class="still">${words.topic.unsigned}</p>` : nothing}
     </div>
-    ${composer(shell, id)}
+    ${topic?.access === "keeper" ? nothing : composer(shell, id)}
   `;
+}
+
+function access({ words }: Shell, topic: TopicInfo) {
+  const [word, meaning] = words.access[topic.access];
+  return html`<p class="access">${topic.access === "public" ? html`<b>${word}</b>` : lock(word)} ${meaning}</p>`;
 }
 
 function line(shell: Shell, message: Message, before: Message | undefined, after: Message | undefined) {

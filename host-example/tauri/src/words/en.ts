@@ -1,4 +1,4 @@
-import type { HealthGetResult } from "tauri-plugin-kukuri-api";
+import type { HealthGetResult, TopicInfo } from "tauri-plugin-kukuri-api";
 
 type Component = keyof HealthGetResult["components"];
 type ComponentState = HealthGetResult["components"][Component]["state"];
@@ -28,10 +28,33 @@ export const en = {
     empty: "Type a topic’s name, or paste an invitation.",
     tooLong: "This name is too long. Please shorten it.",
     damaged: "This invitation is cut short or altered. Copy all of it, and nothing else.",
+    newer: "This invitation needs a newer Kanoko. Please update it.",
     own: "This is your own invitation. Send it to a friend.",
     unreachable: "Whoever invited you does not answer. Ask them to open Kanoko and send a new invitation.",
     connecting: "Connecting …",
     connected: "You are connected.",
+  },
+
+  access: {
+    public: ["Public", "Anybody who knows or guesses the name can read and write."],
+    private: ["Private", "Only for those with an invitation or the password."],
+    keeper: ["Keeper", "This computer holds a private topic’s messages for others. You cannot read or write them."],
+  } satisfies Record<TopicInfo["access"], [string, string]>,
+
+  private: {
+    open: "Private topic …",
+    title: "Private topic",
+    text: "Only those you let in can read it. Nobody can be removed later.",
+    name: "Name",
+    way: {
+      invitation: ["By invitation only", "Makes a new topic with a random key. This is the safer way."],
+      password: ["With a password", "The same name and password lead into the same topic. Short passwords can be guessed: take five random words."],
+    } satisfies Record<string, [string, string]>,
+    password: "Password",
+    show: "Show the password",
+    submit: { invitation: "Create", password: "Create or join" },
+    noName: "Type a name. An invitation goes into “Join a topic”.",
+    noPassword: "Type the password.",
   },
 
   online: {
@@ -73,6 +96,7 @@ export const en = {
   alone: {
     title: "Nobody else was found here yet",
     text: "That is how every topic begins. Leave this open: whoever comes will find you.",
+    textPrivate: "If you expected others, check the name and the password: case and spaces count, and a slip leads into another topic.",
     steps: {
       key: "Your key is ready",
       keyDone: (name: string) => `Others will know you as ${name}`,
@@ -110,6 +134,11 @@ export const en = {
     text: "A friend pastes this into “Join a topic”. It leads them to you, even where nobody can be found by a topic’s name.",
     titleTo: (topic: string) => `Invite somebody to “${topic}”`,
     textTo: "A friend pastes this into “Join a topic” and arrives here. Anybody who has it can read and write in this topic.",
+    secret: "Secret",
+    secretText: "Whoever gets or photographs this can read and write here for good. Send it privately, to be pasted into “Join a topic”.",
+    keeper: "Copy a keeper’s invitation",
+    keeperText: "A keeper is a computer that holds messages for those who are away. It cannot read them, but sees who writes and when. Give its invitation to nobody else.",
+    noCode: "This invitation is too long for a QR code. Copy it instead.",
     ticket: "Your invitation",
     none: "No way to you is known yet. Try again in a moment.",
     close: "Close",
