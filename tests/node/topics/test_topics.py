@@ -24,7 +24,7 @@ from kukuri_sidecar.wire.gossip_messages import ALPN, Gossip, GossipMessage, enc
 from kukuri_sidecar.wire.hashes import message_id
 from kukuri_sidecar.wire.ids import EndpointId, TopicId
 from sim.nodes import TOPIC, World, simulated_world, until
-from sim.quic_net import SimConnection
+from sim.quic_net import IDLE_S, SimConnection
 
 pytestmark = pytest.mark.anyio
 
@@ -133,12 +133,13 @@ async def test_a_node_that_lost_all_neighbors_asks_members_that_it_only_heard_of
     await c.join()
     await until(lambda: a.neighbors() == 1)
     await anyio.sleep(65)  # the next shuffle, which clears the list of refusals, is far away
+    world.net.kill(b.endpoint)
+    await anyio.sleep(IDLE_S - 0.001)  # Any earlier, and a probe for partitions might find c first.
     membership = a.topics.swarm._core._topics[TOPIC].membership
     membership.passive.sources[c.id] = b.id
     membership.passive.refused[c.id] = None
     a.peers.learn(c.hint, "gossip")
-    world.net.kill(b.endpoint)
-    await until(lambda: a.state is TopicState.ISOLATED, 20)
+    await until(lambda: a.state is TopicState.ISOLATED, 1)
     assert await until(lambda: a.state is TopicState.JOINED) < 1
     assert a.info.neighbors == (c.id,)
 
