@@ -235,3 +235,13 @@ async def test_the_profile_keeps_the_key_but_no_password_or_plaintext(tmp_path):
         await again.call("shutdown")
     assert holds(tmp_path, key) == []
     assert not list(tmp_path.glob("history-*"))
+
+
+async def test_a_remembered_key_survives_a_kill_right_after_the_join(tmp_path):
+    async with node(data_dir=str(tmp_path)) as host:
+        topic = await join(host, key_hex=secrets.token_hex(32), remember=True)
+        host.process.kill()
+        await host.process.wait()
+    async with node(data_dir=str(tmp_path)) as again:
+        (row,) = (await again.call("topic.list"))["topics"]
+        assert (row["topic_id"], row["access"]) == (topic, "private")

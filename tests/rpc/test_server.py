@@ -323,6 +323,8 @@ def test_topics_and_their_events() -> None:
             "max_payload_bytes": 4057,
             "created": True,
             "note": None,
+            "name": "x",
+            "access": "public",
         }
         state, up = host.event(), host.event()
         assert {key: value for key, value in state.items() if key != "ts_ms"} == {

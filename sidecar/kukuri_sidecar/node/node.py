@@ -82,8 +82,9 @@ class Node:
         add(PortRotation(context.config, context.rng, self.live_config.change_port))
         add(Restorer(context, state, peers, topics))
         add(BootstrapDialer(context, peers))
-        if state.files:
-            add(Autosave(context, state.files, state, peers, topics, dht))
+        self.autosave = (
+            add(Autosave(context, state.files, state, peers, topics, dht)) if state.files else None
+        )
 
     @classmethod
     async def open(cls, options: NodeOptions, emit: Emit) -> Node:

@@ -63,6 +63,7 @@ ALONE = TopicStatus(
     messages_out=0,
     invalid=0,
     last_error=None,
+    access="public",
 )
 NOW = Snapshot(
     config=Config(),

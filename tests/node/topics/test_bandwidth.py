@@ -139,7 +139,7 @@ async def test_what_was_not_passed_on_in_time_is_asked_for_later(world: World) -
     await hub.join()
     await one.join(hub.hint)
     await two.join(hub.hint)
-    await until(lambda: hub.neighbors() == 2, 2)
+    await until(lambda: hub.neighbors() == 2 and one.neighbors(), 2)
     said, _ = await flood(one, 1, 60_000)
     await until(lambda: len(two.received) == len(said), 30)
     assert hub.peers.links.bandwidth.counters.shed > 20

@@ -294,6 +294,7 @@ class Keeper:
         self._records = records
         self._opinions = opinions
         self._bans = bans
+        self._lock = anyio.Lock()
 
     async def run(self) -> None:
         """Save periodically until cancelled."""
@@ -303,8 +304,11 @@ class Keeper:
 
     async def save(self) -> None:
         """Write the files whose content has changed."""
-        if not self.is_on:
-            return
+        async with self._lock:
+            if self.is_on:
+                await self._save()
+
+    async def _save(self) -> None:
         # Copy the state here on the event loop, so that it cannot change while the worker thread writes it.
         topics, peers, records = self._topics(), self._peers(), self._records()
         opinions, bans = self._opinions(), self._bans()

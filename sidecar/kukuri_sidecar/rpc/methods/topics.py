@@ -343,6 +343,10 @@ async def topic_join(call: Call, params: TopicJoinParams) -> TopicJoinResult:
     }
     request = replace(base, **{name: value for name, value in options.items() if value is not None})
     joined = await node.history.join(request, params.history.limits() if params.history else limits)
+    if request.remember and joined.access != "public" and node.autosave:
+        await (
+            node.autosave.keeper.save()
+        )  # The host may keep no copy of the key, so a crash must not lose it.
     return TopicJoinResult(
         topic_id=joined.topic_id.hex(),
         state=literal(joined.state),
