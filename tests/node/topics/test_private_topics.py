@@ -120,6 +120,15 @@ async def test_an_outsider_that_knows_the_id_gets_no_byte_without_a_proof_of_thi
     assert not any(isinstance(event, TopicInvalidEvent) for event in a.events)
 
 
+async def test_a_lonely_member_does_not_show_itself_to_one_who_knows_the_id(village, wire):
+    member, outsider = await village.member(), await village.member()
+    await enter(member, KEYS)
+    await intrude(outsider, member)
+    await enter(outsider, None)
+    await anyio.sleep(10)
+    assert topic_frames(wire, member, outsider) == []
+
+
 async def test_a_member_that_dials_an_outsider_sends_it_only_proofs(village, wire):
     member, outsider = await village.member(), await village.member()
     await enter(outsider, None)
