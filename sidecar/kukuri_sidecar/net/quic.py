@@ -388,13 +388,13 @@ class QuicEndpoint:
         for end, (data, _) in enumerate(unread, 1):
             if data >= LONG_HEADER and end < len(unread):
                 self._core.receive(unread[done:end], now)
-                self._pump(now)
                 done, now = end, anyio.current_time()
                 if now > turn_ends_at and len(unread) - done <= MAX_UNREAD:
                     self._unread = unread[done:]
                     self._work.set()
-                    return
-        self._core.receive(unread[done:], now)
+                    break
+        else:
+            self._core.receive(unread[done:], now)
         self._pump(now)
 
     async def _flush_loop(self) -> None:

@@ -7,9 +7,11 @@ from interop import echo
 from kukuri_sidecar.errors import LimitReached, Refused
 from kukuri_sidecar.events import PeerStateEvent
 from kukuri_sidecar.net.connection import NOBODY
+from kukuri_sidecar.node.peers.dial_scheduler import MAX_PARALLEL_DIALS
 from kukuri_sidecar.node.peers.leases import IDLE_S
 from kukuri_sidecar.node.peers.opinions import Opinion
 from kukuri_sidecar.node.peers.pool import MAX_SPARE_CONNECTIONS
+from kukuri_sidecar.wire.addr import HostPort, PeerHint
 from sim.nodes import TOPIC, simulated_world, until
 
 pytestmark = pytest.mark.anyio
@@ -141,3 +143,28 @@ async def test_connections_of_other_protocols_make_room_for_our_dial(world):
         await dial_echo(client, server)
     await server.peers.connect(friend.hint, 1)
     assert len(server.endpoint.connections) == 2
+
+
+@pytest.mark.parametrize(("max_peers", "stays"), [(2, True), (1, False)])
+async def test_only_a_nearly_full_pool_closes_what_the_peer_dialled(world, max_peers, stays):
+    server, client = await world.node(max_peers=max_peers), await world.node()
+    connection = await lease(client, server)
+    server.peers.leases.release(client.id, "test", lingers=False)
+    await anyio.sleep(1)
+    assert connection.is_closed is not stays
+
+
+async def test_a_dial_that_waits_for_a_slot_ends_with_its_lease_or_hurries_for_the_host(world):
+    a, unwanted, wanted = [await world.node() for _ in range(3)]
+    for number in range(MAX_PARALLEL_DIALS):
+        dead = type(a.id)(bytes([100 + number]) * 32)
+        a.peers.learn(PeerHint(dead, (HostPort("127.0.0.1", 1 + number),)), "ticket")
+        a.peers.want(dead)
+    await anyio.sleep(0.1)
+    for other in (unwanted, wanted):
+        a.peers.learn(other.hint, "ticket")
+        a.peers.want(other.id)
+    a.peers.leases.release(unwanted.id, "test", lingers=False)
+    await a.peers.connect(wanted.hint, 0.1)
+    await anyio.sleep(60)
+    assert (states(unwanted), states(wanted)) == ([], ["connected"])

@@ -1,5 +1,7 @@
 """Choice of the connection to write on when a peer has several, and the closing of the others."""
 
+import gc
+import weakref
 from dataclasses import dataclass
 from itertools import permutations
 from math import inf
@@ -126,3 +128,22 @@ async def test_a_peer_that_reads_nothing_is_closed(pair, reads_again):
     assert link.connection.is_closed is not reads_again
     await anyio.sleep(SLOW_TIMEOUT_S)
     assert link.connection.is_closed
+
+
+@pytest.mark.anyio
+async def test_a_closed_link_is_freed_without_the_garbage_collector(pair):
+    a, b = pair
+    await b.join()
+    await a.join(b.hint)
+    await anyio.sleep(1)
+    link = weakref.ref(a.peers.links.get(b.id))
+    gc.disable()
+    try:
+        link().connection.close()
+        connection = link().connection
+        await anyio.sleep(0.001)
+        connection.user = None  # as the real endpoint does
+        await anyio.sleep(2 * SLOW_TIMEOUT_S)
+        assert link() is None
+    finally:
+        gc.enable()

@@ -77,13 +77,16 @@ def test_an_unfinished_handshake_ends_at_its_deadline_however_much_the_client_ta
     assert server.core.counters.handshakes_failed == 1
 
 
-@pytest.mark.parametrize(("waited_s", "gets_in"), [(0.99, False), (1.0, True), (1.01, True)])
-def test_handshakes_that_drag_on_keep_nobody_out(waited_s: float, gets_in: bool) -> None:
+@pytest.mark.parametrize(
+    ("per_address", "waited_s", "gets_in"),
+    [(1, 0.99, False), (1, 1.0, True), (1, 1.01, True), (2, 0.0, True)],
+)
+def test_handshakes_that_drag_on_keep_nobody_out(per_address: int, waited_s: float, gets_in: bool) -> None:
     net = QuicNet()
     server = net.host(2, limits=QuicLimits(**OPEN))
     *slow, late = initials(net, 33)
     for n, data in enumerate(slow):
-        server.core.receive([(data, address(n // 4, host=f"203.0.{n // 4}.1"))], net.now)
+        server.core.receive([(data, address(n, host=f"203.0.{n // per_address}.1"))], net.now)
     net.now += waited_s
     server.core.receive([(late, address(99))], net.now)
     assert server.core.half_open == 32

@@ -49,13 +49,17 @@ class PeerAdmission:
         """Set the task group in which we ask the application whether to admit a peer."""
         self._tasks = tasks
 
+    def is_crowded(self) -> bool:
+        """Return whether the pool is nearly full."""
+        return self._taken() >= self._crowded
+
     def receive(self, connection: Connection, enter: Enter) -> ConnectionUser | None:
         """Return the event handler for an unknown peer's inbound connection, or None to refuse it.
 
         While the application decides whether to admit the peer, the handler buffers the connection's events.
         ``enter`` is called once the peer is admitted.
         """
-        if self._bits and self._taken() >= self._crowded and proof_bits(connection.peer) < self._bits:
+        if self._bits and self.is_crowded() and proof_bits(connection.peer) < self._bits:
             return None
         if self.registry is None or self._tasks is None or not self.registry.names("admission"):
             return enter(connection)

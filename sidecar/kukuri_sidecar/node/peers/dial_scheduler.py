@@ -144,6 +144,12 @@ class DialScheduler:
         )
         return dial
 
+    def withdraw(self, peer: PeerRecord) -> None:
+        """Drop a dial that still waits for a slot and is not urgent, without reporting it."""
+        if (dial := peer.dial) and not (dial.has_slot or dial.is_urgent):
+            peer.dial = None
+            dial.scope.cancel()
+
     def came_to_us(self, endpoint_id: EndpointId, peer: PeerRecord) -> None:
         """Handle an inbound connection from a peer that we may be dialling at the same time.
 
@@ -246,8 +252,12 @@ class DialScheduler:
         except SidecarError as exc:
             failure = self.explain(exc).to_keep()
         finally:
-            peer.dial = None
+            is_withdrawn = peer.dial is not dial
+            if not is_withdrawn:
+                peer.dial = None
             dial.done.set()
+        if is_withdrawn:
+            return
         if peer.connections:  # The peer is connected, either by our dial or by its own.
             peer.failures = 0
             return
@@ -275,6 +285,7 @@ class DialScheduler:
     ) -> Connection | None:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
         async with self._host_slots if dial.is_urgent else self._slots:
+            dial.has_slot = True
             async with (
                 self._starting
             ):  # One dial starts per event loop iteration, as each takes milliseconds.

@@ -1,6 +1,7 @@
 """Keeps a connection open while a protocol or the host needs its peer, and closes it afterwards.
 
-The side that dialled closes a gossip connection, because the other cannot know what it is needed for.
+The side that dialled closes a gossip connection, because the other cannot know what it is needed for. The
+exceptions are a pool that is nearly full, and Rust nodes, which may never close.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Callable, Hashable, Iterable
 import anyio
 
 from kukuri_sidecar.net.quic import Connection
+from kukuri_sidecar.node.peers.dial_scheduler import DialScheduler
 from kukuri_sidecar.node.peers.links import Links
 from kukuri_sidecar.node.peers.opinions import Opinions
 from kukuri_sidecar.node.peers.records import PeerRecords, record_of
@@ -25,11 +27,16 @@ class Leases:
 
     def __init__(
         self,
+        *,
         records: PeerRecords,
         links: Links,
+        dials: DialScheduler,
         opinions: Opinions,
         connections: Callable[[], Iterable[Connection]],
+        is_crowded: Callable[[], bool],
     ) -> None:
+        self._dials = dials
+        self._is_crowded = is_crowded
         self._records = records
         self._links = links
         self._opinions = opinions
@@ -50,7 +57,9 @@ class Leases:
             if lingers:
                 peer.lingers = peer.lingers or alpn == GOSSIP_ALPN
                 self.watch(endpoint_id, alpn)
-            elif peer.is_ours or any(one.is_iroh for one in peer.connections):  # Rust nodes may never close.
+            elif not (peer.connections or peer.leases):
+                self._dials.withdraw(peer)
+            elif peer.is_ours or any(one.is_iroh for one in peer.connections) or self._is_crowded():
                 self.close_unused(endpoint_id)
 
     def forget(self, endpoint_id: EndpointId, holder: Hashable) -> None:

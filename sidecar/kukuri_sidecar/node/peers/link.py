@@ -69,8 +69,6 @@ class Frame(Struct, frozen=True):
 class FrameHandler(Protocol):
     """The part of ``protocols.StreamHandler`` that a link calls."""
 
-    def max_frame_bytes(self, header: TopicId) -> int: ...  # noqa: D102
-
     def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None: ...  # noqa: D102
 
     def skipped(self, link: Link, header: TopicId, frames: Sequence[SkippedFrame]) -> None: ...  # noqa: D102
@@ -87,6 +85,9 @@ class LinkOwner(Protocol):
 
     def handler(self, header: TopicId | None) -> FrameHandler:
         """Return the protocol of the streams that begin with ``header``."""
+
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the size above which a frame of the stream is skipped."""
 
     def await_turn(self, link: Link) -> None:
         """Schedule ``link.release`` to run when the upload rate limit allows the link to send."""
@@ -319,7 +320,7 @@ class Link:
         outgoing.written += len(data)
         self._owner.traffic.bytes_out += len(data)
         self._outgoing[topic_id] = outgoing
-        most = MAX_BACKLOG_BYTES + self._max_frame_bytes(topic_id)
+        most = MAX_BACKLOG_BYTES + self._owner.max_frame_bytes(topic_id)
         self._max_backlog_bytes = max(self._max_backlog_bytes, most)
         if batch.receipts and not self._unacked:
             self.connection.hasten_ack()
@@ -337,9 +338,6 @@ class Link:
             self.slow_since = now
             self._owner.link_slow(self)
 
-    def _max_frame_bytes(self, header: TopicId) -> int:
-        return self._owner.handler(header).max_frame_bytes(header)
-
     # --- receiving frames and handling QUIC events -----------------------------------------------------
 
     def stream_data(self, connection: Connection, stream_id: int, data: bytes, end: bool) -> None:
@@ -348,7 +346,9 @@ class Link:
         self._owner.traffic.bytes_in += len(data)
         reader = self._readers.get(stream_id)
         if reader is None:
-            reader = self._readers[stream_id] = FrameReader(MIN_MAX_MESSAGE_BYTES, self._max_frame_bytes)
+            reader = self._readers[stream_id] = FrameReader(
+                MIN_MAX_MESSAGE_BYTES, self._owner.max_frame_bytes
+            )
         try:
             bodies = reader.feed(data)
         except DecodeError:

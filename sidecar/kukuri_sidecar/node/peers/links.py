@@ -52,6 +52,10 @@ class Links:
         """Return the protocol of the streams that begin with ``header``."""
         return self.handlers.get(header) or self.handlers[None]
 
+    def max_frame_bytes(self, header: TopicId) -> int:
+        """Return the size above which a frame of the stream is skipped."""
+        return self.handler(header).max_frame_bytes(header)
+
     def configure(self, config: Config) -> None:
         """Apply changed rate limits, also to live connections."""
         self._limits = limits = config.limits

@@ -84,7 +84,6 @@ class PeerPool(Service):
         self.on_opinion: Signal[[]] = Signal()
         self.on_sidecar: Signal[EndpointId] = Signal()  # Fires when a peer first advertises capabilities.
         self.links = Links(context, self._peers, transport.endpoint.carried, self._lost)
-        self.leases = Leases(self._peers, self.links, self.opinions, lambda: self._endpoint.connections)
         self._handlers: dict[str, AlpnHandler] = {}
         self._rate_limit = DialRateLimit()
         self._eviction = EvictionPolicy(
@@ -119,6 +118,14 @@ class PeerPool(Service):
             established=self._established,
             announce=self._announce,
             unreachable=self._unreachable,
+        )
+        self.leases = Leases(
+            records=self._peers,
+            links=self.links,
+            dials=self._dials,
+            opinions=self.opinions,
+            connections=lambda: self._endpoint.connections,
+            is_crowded=self.admission.is_crowded,
         )
         self._dial_back = DialBack(self._peers, self._dials, self._punches, context.timer_queue)
         self._own_addresses: Callable[[], Iterable[SocketAddr]] | None = None
@@ -367,6 +374,7 @@ class PeerPool(Service):
                 await anyio.sleep(DOUBT_POLL_S)
             peer = record_of(self._peers, endpoint_id)
             if not peer.connections:
+                self._dials.withdraw(peer)
                 if peer.dial is None:
                     peer.search_at = -inf  # An explicit request bypasses the backoff between address lookups.
                 dial = peer.dial or self._dials.start(endpoint_id, peer, is_urgent=True)

@@ -314,7 +314,7 @@ class EndpointCore:
 
         At the limit on unfinished handshakes we evict one, so that attackers cannot occupy every slot. We
         pick a handshake older than ``handshake_grace_s``, from the IP address with the most unfinished
-        handshakes.
+        handshakes. An address with two more of them than ``host`` gets no grace.
         """
         half_open, limits = self._table.half_open, self._limits
         hosts = [address[0] for address in half_open.values()]
@@ -322,10 +322,12 @@ class EndpointCore:
         if len(half_open) < limits.max_half_open and not is_crowded:
             return True, None
         began_by = now + limits.handshake_deadline_s - limits.handshake_grace_s
+        fair = inf if is_crowded else hosts.count(host) + 2
         slow = [
             connection
             for connection, address in half_open.items()
-            if connection.handshake_ends_at <= began_by and (address[0] == host or not is_crowded)
+            if hosts.count(address[0]) >= fair
+            or (connection.handshake_ends_at <= began_by and (address[0] == host or not is_crowded))
         ]
         if not slow:
             return False, None
