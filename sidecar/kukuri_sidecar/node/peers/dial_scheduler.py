@@ -286,9 +286,8 @@ class DialScheduler:
         """Dial the peer and return the connection. Return None if the peer connects to us first."""
         async with self._host_slots if dial.is_urgent else self._slots:
             dial.has_slot = True
-            async with (
-                self._starting
-            ):  # One dial starts per event loop iteration, as each takes milliseconds.
+            # One dial starts per event loop iteration, as each takes milliseconds.
+            async with self._starting:
                 await checkpoint()
             if is_here():
                 return None

@@ -67,7 +67,7 @@ class Frame(Struct, frozen=True):
 
 
 class FrameHandler(Protocol):
-    """The part of ``protocols.StreamHandler`` that a link calls."""
+    """The part of ``protocols.StreamHandler`` that a link calls; the methods are documented there."""
 
     def frames(self, link: Link, header: TopicId, bodies: list[bytes]) -> None: ...  # noqa: D102
 
