@@ -23,9 +23,8 @@ async def test_a_connection_to_a_peer_outside_our_only_topic_stays():
     async with node() as alone, node() as outsider:
         await alone.join(TOPIC)
         await alone.call("peer.connect", peer=outsider.address)
-        await anyio.sleep(
-            8
-        )  # A Join is given up after 5 s, and a peer without streams was dropped 2 s later.
+        # A Join is given up after 5 s, and a peer without streams was dropped 2 s later.
+        await anyio.sleep(8)
         states = [one["state"] for one in alone.events if one["type"] == "peer.state"]
         assert states == ["connecting", "connected"]
 
@@ -46,8 +45,10 @@ async def test_more_recipients_than_max_peers_get_their_message(at_once):
 
 @pytest.mark.parametrize("method", ["peer.send", "peer.connect", "topic.join"])
 async def test_a_fresh_ticket_reaches_a_peer_that_has_restarted_on_another_port(method):
-    async with node() as caller:
-        async with node(secret_key_hex=KEY) as before:
+    # The old connection would outlast the test, so no call can succeed by waiting for its end.
+    patient = {"connect": {"dead_after_ms": 600_000, "idle_timeout_ms": 600_000}}
+    async with node(config=patient) as caller:
+        async with node(secret_key_hex=KEY, config=patient) as before:
             await caller.call("peer.send", endpoint_id=before.address, payload_b64=HELLO)
             before.process.kill()
             await before.process.wait()
@@ -62,7 +63,3 @@ async def test_a_fresh_ticket_reaches_a_peer_that_has_restarted_on_another_port(
                 await after.join(TOPIC)
                 await caller.join(TOPIC, after.address)
                 await caller.wait("topic.neighbor_up")
-        # It did not wait until the old connection had timed out.
-        reasons = [one["reason"] for one in caller.events if one["type"] == "peer.state"]
-        assert "local" in reasons
-        assert "idle" not in reasons
