@@ -59,6 +59,7 @@ ATTACKS: dict[str, Attack] = {
             members.lengths,
             members.announcements,
             members.shouts,
+            members.talks,
             members.greed,
         ),
         *(members.repeats, members.slander, histories.histories),

@@ -28,6 +28,7 @@ from kukuri_sidecar.wire.ids import EndpointId, MessageId
 from kukuri_sidecar.wire.keys import SecretKey
 from kukuri_sidecar.wire.peer_data import encode_peer_data
 
+CHAT_PER_S = 100
 MAX_UNSENT_BYTES = 4 << 20  # a larger backlog would be the attacker's memory, not the victim's
 
 
@@ -114,14 +115,26 @@ def shouts(target: Target, seconds: float) -> dict[str, float | str]:
         if not _back(member, target, gang):
             continue
         if member.backlog < MAX_UNSENT_BYTES:
-            contents = [RNG.randbytes(100) for _ in range(40)]
-            member.say(
-                target.topic_id,
-                *(Gossip(MessageId(blake3(content).digest()), content, 0) for content in contents),
-            )
-            said += len(contents)
+            member.say(target.topic_id, *_chatter(40))
+            said += 40
         gang.run(0.002)
     return shown(said_per_s=round(said / seconds), sent_away=member.ends)
+
+
+def talks(target: Target, seconds: float) -> dict[str, float | str]:
+    """The baseline of ``shouts``: one neighbor uses all of a limit of ``CHAT_PER_S``, with its burst."""
+    gang = _members(target, 1)
+    (member,) = gang.members
+    member.say(target.topic_id, *_chatter(2 * CHAT_PER_S))
+    for _ in paced(CHAT_PER_S, seconds):
+        member.say(target.topic_id, *_chatter(1))
+        gang.run(0.0)
+    return {}
+
+
+def _chatter(count: int) -> list[Gossip]:
+    contents = [RNG.randbytes(100) for _ in range(count)]
+    return [Gossip(MessageId(blake3(content).digest()), content, 0) for content in contents]
 
 
 def greed(target: Target, seconds: float) -> dict[str, float | str]:

@@ -22,6 +22,7 @@ from adversary.arena import BACK_WITHIN_S, Conditions, Outcome, trial
 from adversary.gang import PROOF_BITS
 from adversary.histories import LIES
 from adversary.keepers import MAX_KEPT, SAID
+from adversary.members import CHAT_PER_S
 
 FIGURES = Path(__file__).parents[2] / ".cache/adversary/figures.md"
 SIDECAR, RUST = VICTIMS = ("sidecar", "Rust node")
@@ -126,7 +127,7 @@ def rejects_lies(outcome: Outcome) -> str:
 DHT_SERVER = Conditions(config={"dht": {"bootstrap_nodes": [], "mode": "server"}})
 ON_A_LINK = Conditions(config={"enable_local": True})
 BOTH = Conditions(config={**DHT_SERVER.config, **ON_A_LINK.config})
-CHAT = {"messages_per_s_per_peer": 100}  # about 6,000 messages a second arrive
+CHAT = {"messages_per_s_per_peer": CHAT_PER_S}  # about 6,000 messages a second arrive
 WITH_PROOF = Conditions(config={"admission": {"pow_bits": PROOF_BITS}})
 WITH_HISTORY = Conditions(has_history=True)
 ROWS = (
@@ -155,7 +156,7 @@ ROWS = (
     Row("multicasts", "multicasts", (grows_by(8),), ON_A_LINK),
     Row("repeats", "repeats"),
     Row("false history", "histories", (rejects_lies, grows_by(8)), WITH_HISTORY, on_rust=False),
-    Row("shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT)),
+    Row("shouts", "shouts", (slows_nobody,), Conditions(limits=CHAT, company="talks")),
     Row("shouts at 1,000/s", "shouts", on_rust=False),  # the default rate limit saturates this machine
 )
 
