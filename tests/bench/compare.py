@@ -56,7 +56,8 @@ def measure(is_quick: bool, binary: Path, against: Path | None = None) -> Iterat
 
 
 def streams(variants: list[Variant], is_quick: bool) -> Iterator[Row]:
-    turns, count = (2, 4_000) if is_quick else (7, 20_000)
+    # Single turns differ by a factor of two on shared cores, so the median needs many.
+    turns, count = (2, 4_000) if is_quick else (31, 20_000)
     runs = in_turns([*variants, WHEEL], turns, stream, size=1024, count=count)
     for variant in variants:
         name = variant.name
