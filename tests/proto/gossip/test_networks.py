@@ -10,6 +10,7 @@ from gossip_script import TOPIC, digest, peer_id
 from kukuri_sidecar.proto.gossip.config import MembershipConfig
 from kukuri_sidecar.proto.gossip.events import JoinTopic, Received
 from kukuri_sidecar.proto.gossip.networks import network_of
+from kukuri_sidecar.proto.gossip.passive_view import PassiveView
 from kukuri_sidecar.proto.gossip.state import GossipCore
 from kukuri_sidecar.wire.addr import SocketAddr
 from kukuri_sidecar.wire.gossip_messages import Neighbor, PeerWithData, Priority, ShuffleReply
@@ -62,3 +63,21 @@ def passive_after(told: list[bytes]) -> int:
     view = core.view(TOPIC)
     assert view is not None
     return len(view.passive)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "most"), [("8.8.4.{}", MOST), ("8.8.{}.1", MembershipConfig().max_passive_per_source)]
+)
+def test_the_reserve_comes_back_within_the_limits(hosts, most):
+    known = {}
+    view = PassiveView(MembershipConfig(), Random(1), known)
+    for number in range(1, 101):
+        peer = peer_id(number)
+        for evicted in view.add(peer, data(hosts.format(number)), peer_id(0)):
+            del known[evicted]
+        known[peer] = data(hosts.format(number))
+    for peer in list(view):
+        view.remove(peer)
+    for _ in range(2):
+        view.take_reserve(lambda _: True)
+        assert (len(view), view.reserve) == (most, 100 - 2 * most)

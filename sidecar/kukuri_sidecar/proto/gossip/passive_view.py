@@ -19,7 +19,7 @@ class PassiveView:
     sender. ``data`` is the caller's dict of each peer's encoded addresses.
     """
 
-    __slots__ = ("_data", "_reserve", "_rng", "config", "leaving", "refused", "sources", "tips")
+    __slots__ = ("_data", "_networks", "_reserve", "_rng", "config", "leaving", "refused", "sources", "tips")
 
     def __init__(self, config: MembershipConfig, rng: Rng, data: Mapping[EndpointId, bytes]) -> None:
         self.config = config
@@ -32,8 +32,10 @@ class PassiveView:
         # Peers that were recommended to us as having a free neighbor slot.
         self.tips: dict[EndpointId, None] = {}
         # Evicted peers, oldest first, which refill the passive view if it runs empty. Key: an evicted peer.
-        # Value: who told us about it, or None if we know it first-hand.
-        self._reserve: dict[EndpointId, EndpointId | None] = {}
+        # Value: who told us about it (None if we know it first-hand), and its network.
+        self._reserve: dict[EndpointId, tuple[EndpointId | None, str | None]] = {}
+        # The networks of passive peers that came back from the reserve, for which ``data`` has nothing.
+        self._networks: dict[EndpointId, str | None] = {}
         self._rng = rng
         self._data = data
 
@@ -54,16 +56,10 @@ class PassiveView:
     def add(self, peer: EndpointId, data: bytes | None, source: EndpointId | None) -> list[EndpointId]:
         """Add a peer that we learned of from ``source``; return the peers evicted to make room."""
         evicted: list[EndpointId | None] = []
-        if source is not None:
-            told = [p for p, teller in self.sources.items() if teller == source]
-            if len(told) >= self.config.max_passive_per_source:
-                evicted.append(self._evict(told))
-        # ``network_of`` returns None for private addresses, so the per-network limit does not apply.
-        network = network_of(data) if data else None
-        if network is not None:
-            near = [p for p in self.sources if (d := self._data.get(p)) and network_of(d) == network]
-            if len(near) >= self.config.max_passive_per_network:
-                evicted.append(self._evict(near))
+        if told := self._crowd_from(source):
+            evicted.append(self._evict(told))
+        if near := self._crowd_in(network_of(data) if data else None):
+            evicted.append(self._evict(near))
         if len(self.sources) >= self.config.passive_view:
             evicted.append(self._evict(list(self.sources)))
         self.sources[peer] = source
@@ -73,6 +69,7 @@ class PassiveView:
     def remove(self, peer: EndpointId) -> None:
         """Remove a peer that has failed, been blocked or become a neighbor."""
         self.sources.pop(peer, None)
+        self._networks.pop(peer, None)
         self.leaving.pop(peer, None)
         self.refused.pop(peer, None)
         self.tips.pop(peer, None)
@@ -84,17 +81,34 @@ class PassiveView:
 
     def take_reserve(self, is_welcome: Callable[[EndpointId], bool]) -> None:
         """Move previously evicted peers back into the view; call this when no other passive peer is left."""
-        for peer in sample(self._rng, list(self._reserve), self.config.passive_view):
-            source = self._reserve.pop(peer)
-            if is_welcome(peer):
-                self.sources[peer] = source
+        for peer in sample(self._rng, list(self._reserve), len(self._reserve)):
+            source, network = self._reserve[peer]
+            if len(self.sources) >= self.config.passive_view:
+                return
+            if not is_welcome(peer):
+                del self._reserve[peer]
+            elif not (self._crowd_from(source) or self._crowd_in(network)):
+                self.sources[peer], self._networks[peer] = self._reserve.pop(peer)
+
+    def _crowd_from(self, source: EndpointId | None) -> list[EndpointId]:
+        """Return the peers that ``source`` told us about, if they have reached their limit."""
+        told = [peer for peer, teller in self.sources.items() if teller == source] if source else []
+        return told if len(told) >= self.config.max_passive_per_source else []
+
+    def _crowd_in(self, network: str | None) -> list[EndpointId]:
+        """Return the peers in ``network``, if they have reached their limit. Private addresses have none."""
+        near = [peer for peer in self.sources if self._network(peer) == network] if network else []
+        return near if len(near) >= self.config.max_passive_per_network else []
+
+    def _network(self, peer: EndpointId) -> str | None:
+        data = self._data.get(peer)
+        return network_of(data) if data else self._networks.get(peer)
 
     def _evict(self, among: list[EndpointId]) -> EndpointId | None:
         victim = pick(self._rng, among)
         if victim is not None:
-            source = self.sources[victim]
+            self._reserve[victim] = self.sources[victim], self._network(victim)
             self.remove(victim)
-            self._reserve[victim] = source
             if len(self._reserve) > self.config.max_reserve:
                 del self._reserve[next(iter(self._reserve))]
         return victim
