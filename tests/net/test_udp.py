@@ -290,6 +290,24 @@ async def test_without_segments_they_leave_one_by_one(
     assert (counters.sent, counters.send_failed) == (single, 6 - single)
 
 
+@linux_only
+@pytest.mark.parametrize("code", [errno.EMSGSIZE, errno.EINVAL])  # EINVAL: Linux before 6.14
+async def test_a_probe_above_the_mtu_costs_neither_its_neighbour_nor_gso(code, counters):
+    class Tunnel(NoSegments):
+        def sendto(self, data, address):
+            if len(data) > 1_392:
+                raise OSError(errno.EMSGSIZE, "too long")
+            return super().sendto(data, address)
+
+    udp = UdpSocket(V4, counters)
+    udp.close()
+    udp._socket = stub = Tunnel(code)
+    udp._can_segment = True
+    for _ in range(2):
+        udp.send_run([bytes(1_452), bytes(1_200)], ("127.0.0.1", 9))
+    assert (stub.single, stub.runs) == (2, 2)
+
+
 async def test_what_a_batch_raises_ends_the_reader(counters: UdpCounters) -> None:
     one, two = UdpSocket(V4, counters), UdpSocket(V4, counters)
 

@@ -32,9 +32,10 @@ BATCH = 64
 # Requested size of the send and the receive buffer; the kernel may grant less (net.core.rmem_max).
 BUFFER_BYTES = 2 << 20
 MAX_DATAGRAM_BYTES = 65_535
-# Path MTU discovery needs the "don't fragment" flag. We rely on the OS default, and only Linux sets the flag
-# by default (ip(7), IP_PMTUDISC_WANT).
+# Path MTU discovery needs the "don't fragment" flag, which we set only on Linux.
 FORBIDS_FRAGMENTS = sys.platform == "linux"
+# By default Linux fragments a probe that exceeds the known path MTU, so the probe would succeed (ip(7)).
+IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PMTUDISC_PROBE = 10, 23, 3
 
 # Linux socket options for GSO and GRO, which send or receive several datagrams per system call (udp(7)).
 SOL_UDP, UDP_SEGMENT, UDP_GRO = 17, 103, 104
@@ -43,7 +44,8 @@ MAX_RUN_BYTES = 65_000  # the datagrams of one GSO send must together fit into o
 ANCILLARY_BYTES = 64
 _SEGMENT_BYTES = struct.Struct("=H")
 _JOINED_BYTES = struct.Struct("=i")
-_CANNOT_SEGMENT = frozenset({errno.EIO, errno.EINVAL, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
+# A segment above the interface's MTU gives EMSGSIZE, or EINVAL before Linux 6.14.
+_CANNOT_SEGMENT = frozenset({errno.EIO, errno.EINVAL, errno.EMSGSIZE, errno.EOPNOTSUPP, errno.ENOPROTOOPT})
 # Errors that mean the send buffer is full for now; macOS reports that as ENOBUFS.
 _FULL = frozenset({errno.EAGAIN, errno.EWOULDBLOCK, errno.EINTR, errno.ENOBUFS})
 # Bind errors that mean IPv6 is disabled, or that not even loopback has an IPv6 address.
@@ -97,8 +99,12 @@ class UdpSocket:
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_EXCLUSIVEADDRUSE, 1)
             for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
                 self._socket.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
-            self._can_segment = self._offers(UDP_SEGMENT, 0)
-            self._joins = self._offers(UDP_GRO, 1)
+            self._can_segment = self._offers(SOL_UDP, UDP_SEGMENT, 0)
+            self._joins = self._offers(SOL_UDP, UDP_GRO, 1)
+            if bind.is_ipv6:
+                self._offers(socket.IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_PROBE)
+            else:
+                self._offers(socket.IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_PROBE)
             if before is not None and before.address.port == bind.port and sys.platform != "win32":
                 with before._sharing_port(), self._sharing_port():
                     self._socket.bind((bind.host, bind.port))
@@ -240,14 +246,14 @@ class UdpSocket:
 
         All datagrams must have the same size, except that the last may be shorter.
         """
-        if self._can_segment and len(run) > 1 and sys.platform == "linux":
+        is_segmented = self._can_segment and len(run) > 1
+        if is_segmented and sys.platform == "linux":
             segment = [(SOL_UDP, UDP_SEGMENT, _SEGMENT_BYTES.pack(len(run[0])))]
             try:
                 self._socket.sendmsg(run, segment, 0, address)
             except OSError as exc:
                 if exc.errno not in _CANNOT_SEGMENT:
                     return self._dropped(len(run), exc, address)
-                self._can_segment = False  # GSO is unsupported here: send datagrams singly from now on
             else:
                 self._counters.sent += len(run)
                 self._counters.bytes_sent += sum(map(len, run))
@@ -255,13 +261,15 @@ class UdpSocket:
         failure = 0
         for data in run:
             failure = self.send(data, address) or failure
+        if is_segmented and not failure:
+            self._can_segment = False  # Only GSO was refused, so send datagrams singly from now on.
         return failure
 
-    def _offers(self, option: int, value: int) -> bool:
+    def _offers(self, level: int, option: int, value: int) -> bool:
         if sys.platform != "linux":
             return False
         try:
-            self._socket.setsockopt(SOL_UDP, option, value)
+            self._socket.setsockopt(level, option, value)
         except OSError:
             return False
         return True

@@ -10,7 +10,7 @@ from math import inf
 
 import pytest
 
-from kukuri_sidecar.proto.quic.congestion import NAME
+from kukuri_sidecar.proto.quic.congestion import FLOOR_PACKETS, NAME, BandwidthModel
 from kukuri_sidecar.proto.quic.limits import MIB, QuicLimits
 from quic_net import Host, QuicNet
 
@@ -142,3 +142,19 @@ def test_equal_flows_share() -> None:
 def test_cubic_keeps_its_share_of_an_ordinary_queue() -> None:
     (ours, cubic), _ = rates(NAME, "cubic")
     assert cubic > 0.5 * ours
+
+
+def test_after_persistent_congestion_the_old_window_does_not_return():
+    def ack(size, now):
+        model.bytes_in_flight = model.congestion_window
+        model.on_bytes_acked(size, now)
+
+    model = BandwidthModel(max_datagram_size=1_200)
+    model.on_rtt_measurement(now=0.0, rtt=0.05)
+    for number in range(30):
+        ack(400_000, 0.06 * number)
+    assert model.congestion_window > 300_000
+    model.on_persistent_congestion()
+    for number in range(3):
+        ack(1_200, 5 + 0.06 * number)
+        assert model.congestion_window <= FLOOR_PACKETS * 1_200

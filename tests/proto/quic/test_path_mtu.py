@@ -37,7 +37,33 @@ def test_a_path_that_swallows_large_datagrams_later_gets_small_ones() -> None:
     dialled, _ = net.connect(client, server)
     assert transfer(net, client, server, dialled, MIB) == 1_452
     net.passes = lambda data, _source, _target: len(data) <= 1_300
-    assert transfer(net, client, server, dialled, MIB) == 1_200
+    assert transfer(net, client, server, dialled, MIB) <= 1_252
+
+
+def test_small_packets_that_still_arrive_do_not_hide_a_smaller_mtu():
+    net = QuicNet(latency_s=0.005)
+    client, server = net.pair(max_stream_backlog_bytes=2 * MIB)
+    dialled, _ = net.connect(client, server)
+    assert transfer(net, client, server, dialled, MIB) == 1_452
+    net.passes = lambda data, _source, _target: len(data) <= 1_392
+    up = dialled.open_uni()
+    for _ in range(40):
+        dialled.send(up, bytes(3_000), is_end=False)
+        client.pump()
+        net.run(0.025)
+    assert net.run(1, lambda: len(server.data(up)) == 40 * 3_000)
+    assert transfer(net, client, server, dialled, MIB) == 1_372
+
+
+def test_a_random_loss_of_a_confirmation_is_undone():
+    mtu = PathMtu(1_200, 1_452)
+    mtu.probed(mtu.next_probe(), arrived=True)
+    mtu.suspect(1, now=0.0)
+    mtu.probed(mtu.next_probe(), arrived=False)
+    assert mtu.size == 1_200
+    mtu.probed(mtu.next_probe(), arrived=True)
+    mtu.suspect(2, now=0.9)
+    assert (mtu.size, mtu.next_probe()) == (1_452, None)
 
 
 def test_small_messages_try_nothing() -> None:

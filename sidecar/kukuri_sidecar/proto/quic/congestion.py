@@ -82,6 +82,7 @@ class BandwidthModel(QuicCongestionControl):
     def __init__(self, *, max_datagram_size: int) -> None:
         super().__init__(max_datagram_size=max_datagram_size)
         self._packet = max_datagram_size
+        self.large_losses = 0  # Counts the lost packets that only a probed path MTU allows.
         self._min_rtt: float | None = None
         self._min_rtt_at = 0.0
         self._round_start = -inf
@@ -114,10 +115,15 @@ class BandwidthModel(QuicCongestionControl):
         for packet in packets:
             self.bytes_in_flight -= packet.sent_bytes
             self._lost += packet.sent_bytes
+            self.large_losses += packet.sent_bytes > self._packet
 
     def on_persistent_congestion(self) -> None:
         """Start over with a small window (RFC 9002 section 7.6)."""
         self.congestion_window = PERSISTENT_CONGESTION_PACKETS * self._packet
+        # The samples describe a path that no longer exists, and would restore its window with the next ACK.
+        self._bandwidths, self._bursts, self._losses = [], [], []
+        self._round_start, self._acked, self._lost, self._most_at_once = -inf, 0, 0, 0
+        self._is_startup, self._plateau_rounds, self._plateau_bandwidth = True, 0, 0.0
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
         """Update the minimum RTT. A minimum older than ``MIN_RTT_LIFETIME_S`` is replaced by ``rtt``."""

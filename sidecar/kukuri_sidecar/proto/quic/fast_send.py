@@ -151,8 +151,11 @@ class FastConnection(FastReceive):
         if not serve and not is_ack_due:
             return []
         flight = self._build_packets(serve, pair, space, now, is_ack_due=is_ack_due)
+        control, mtu = self._loss._cc, self._mtu
+        if type(control) is BandwidthModel and control.large_losses != mtu.large_losses:
+            mtu.suspect(control.large_losses, now)
         # Probe for a larger MTU only when there is more data than fits into one datagram.
-        if len(flight) > 1 and (size := self._mtu.next_probe()):
+        if (len(flight) > 1 or (flight and mtu.is_suspect)) and (size := mtu.next_probe()):
             flight += self._probe(size, pair, space, now)
         return flight
 
