@@ -30,7 +30,7 @@ jobs:
       - run: make setup PYTHON=python3.11
       - run: ${{ matrix.command }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.name }}
           include-hidden-files: true

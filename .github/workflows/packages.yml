@@ -21,12 +21,14 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: { environment-name: build, create-args: python=3.11 micromamba }
       - run: sudo apt-get update && sudo apt-get install -y qemu-user-static wine wine64 gcc-mingw-w64-x86-64-win32
+      # AppArmor on Ubuntu 24.04 refuses the `unshare --user` of the tests.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: make portable
       - run: make packages PLATFORMS="linux-64 linux-aarch64 win-64"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with: { name: linux-and-windows, path: dist/packages/ }
 
   macos:
@@ -45,7 +47,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       # conda's Python has no Python.framework, whose links neither npm nor pip keeps, and runs on older systems.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: { environment-name: build, create-args: python=3.11 pip packaging openssl }
       - run: |
           python build/frozen_requirements.py darwin > needed.txt
@@ -55,7 +57,7 @@ jobs:
           python build/packages.py dist/packages dist/kukuri-sidecar --archive
           python -m pip install --no-index dist/packages/*.whl
           kukuri-sidecar --selftest
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with: { name: "${{ matrix.name }}", path: dist/packages/ }
 
   windows-tries:
@@ -65,7 +67,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with: { name: linux-and-windows, path: packages }
       - run: |
           npm=$(node -p 'path.resolve(process.execPath, "../node_modules/npm/bin/npm-cli.js")')
@@ -76,7 +78,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with: { name: linux-and-windows, path: packages }
       - run: |
           tar -xf packages/*-aarch64-unknown-linux-gnu.tar.xz --strip-components=1
@@ -88,7 +90,7 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: { id-token: write, attestations: write }
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with: { path: packages }
       - uses: actions/attest-build-provenance@v3
         with: { subject-path: "packages/**/*.*" }
